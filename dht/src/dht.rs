@@ -344,8 +344,7 @@ impl Dht {
 
     /// Whether a member can own records: it is considered alive and may write. This node is always alive.
     pub(crate) fn is_here(&self, node: &NodeId) -> bool {
-        self.may_own(node)
-            && (*node == self.me || self.members.get(node).is_some_and(|member| member.alive))
+        self.may_own(node) && (*node == self.me || self.members.get(node).is_some_and(|member| member.alive))
     }
 
     fn on_ask(&mut self, request: RequestId, ask: Ask, until: Moment) {

@@ -48,7 +48,10 @@ fn dht(peer_may_write: bool) -> Dht {
     let identity = replica(1);
     let mut dht = Dht::new(Config::default(), identity, signer(1).clone(), Vec::new(), 1, Moment::ZERO);
     dht.handle(Moment::ZERO, Input::Wall(NOW));
-    dht.handle(Moment::ZERO, Input::PeerUp { peer: node(2), rights: if peer_may_write { Rights::Member } else { Rights::Reader } });
+    dht.handle(
+        Moment::ZERO,
+        Input::PeerUp { peer: node(2), rights: if peer_may_write { Rights::Member } else { Rights::Reader } },
+    );
     dht
 }
 

@@ -127,14 +127,16 @@ impl World {
     pub(super) fn link(&mut self, a: u8, b: u8, up: bool) {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
-            let input = if up { Input::PeerUp { peer, rights: Rights::Member } } else { Input::PeerDown { peer } };
+            let input =
+                if up { Input::PeerUp { peer, rights: Rights::Member } } else { Input::PeerDown { peer } };
             self.handle(host(at), input);
         }
     }
 
     fn tell_members(&mut self) {
         let rtt = Some(HOP * 2);
-        let member = |n: &u8| Member { node: node(*n), alive: true, suspect: false, rights: Rights::Member, rtt };
+        let member =
+            |n: &u8| Member { node: node(*n), alive: true, suspect: false, rights: Rights::Member, rtt };
         let members: Vec<Member> = self.up().iter().map(member).collect();
         for n in self.up() {
             self.handle(host(n), Input::Members { members: members.clone() });
