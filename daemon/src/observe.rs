@@ -318,6 +318,9 @@ impl Observer {
                 row.with("keys", *keys).with("overwritten", *overwritten)
             }
             Gossip::CellsRefused { from, why } => self.refused("state.refused", from, why),
+            Gossip::Forked { dot } => Row::new(Level::Error, "write.forked")
+                .with("author", self.name(&dot.replica.node))
+                .with("dot", dot_text(dot)),
             Gossip::Skipped { from, to } => {
                 Row::new(Level::Warn, "writes.skipped").with("from", *from).with("to", *to)
             }

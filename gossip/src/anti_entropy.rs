@@ -337,6 +337,7 @@ impl AntiEntropy {
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
+                self.pull.compare_latest(cx, state, from);
             }
             _ => {}
         }

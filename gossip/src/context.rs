@@ -1,8 +1,9 @@
 //! What every part works with: time, settings, random numbers, and the outputs.
 
+use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
 use chinwag_base::{Moment, NodeId, ReplicaId, Rights, WallTime};
-use chinwag_crdt::{Dot, Signer};
+use chinwag_crdt::{Bundle, Dot, Signer};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::VecDeque;
@@ -110,6 +111,13 @@ impl Context {
 
     pub(crate) fn refuse(&mut self, from: NodeId, why: Refusal) {
         self.event(Event::MessageRefused { from, why });
+    }
+
+    /// Reports a received write of which the log has another version.
+    pub(crate) fn report_fork(&mut self, state: &State, bundle: &Bundle) {
+        if let Some(dot) = state.forked(bundle) {
+            self.event(Event::Forked { dot });
+        }
     }
 
     /// Reports a bundle whose author may not write one of its keys; once per message, for the first one.

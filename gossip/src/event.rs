@@ -127,6 +127,11 @@ pub enum Event {
         /// The reason, for people.
         why: String,
     },
+    /// A malicious member has signed two versions of one write. Members that have accepted different ones hold different states.
+    Forked {
+        /// The write, with its author.
+        dot: Dot,
+    },
     /// Other members have removed or covered writes that this node hasn't made, on the word of a malicious one. It doesn't use
     /// these counters any more.
     Skipped {

@@ -372,6 +372,7 @@ impl Gossip {
             }
             let missing: Vec<Dot> = self.missing(&bundle).collect();
             if missing.is_empty() {
+                self.cx.report_fork(&self.state, &bundle);
                 copies.push(first);
                 if author == from && self.is_durable(&bundle) {
                     durable.insert(first.replica);

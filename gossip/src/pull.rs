@@ -261,6 +261,18 @@ impl Pull {
         cx.send(from, Message::Want { chunk: number, spans });
     }
 
+    /// Requests the latest entries that we have too, from a peer with the same clock and another state: its author may have signed
+    /// two versions of one.
+    pub(crate) fn compare_latest(&mut self, cx: &mut Context, state: &State, from: NodeId) {
+        let replica = state.replica();
+        let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
+        let mut spans = Spans::default();
+        spans.extend(replica.logged_after(after).map(|(_, dot)| dot).take(CHUNK_ENTRIES_MAX));
+        if !spans.is_empty() {
+            self.request(cx, from, spans, false);
+        }
+    }
+
     /// Requests entries that a peer has announced and that didn't arrive along the tree, unless this node lacks so much
     /// that it is catching up: that says nothing about the tree.
     pub(crate) fn graft(&mut self, cx: &mut Context, state: &State, from: NodeId, pending: &Spans) {
@@ -386,6 +398,7 @@ impl Pull {
             }
             given.extend(bundle.dots());
             if bundle.dots().all(|dot| state.replica().clock().covers(dot) || state.is_promised(dot)) {
+                cx.report_fork(state, &bundle);
                 continue;
             }
             match state.accepts(&bundle, from) {

@@ -8,7 +8,7 @@ use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::AHEAD_MAX;
 use chinwag_base::{Digest, Moment, NodeId, ReplicaId, Rights};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, Replica};
+use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +67,12 @@ impl State {
     /// Whether our state may differ from another one with the same clock.
     pub(crate) fn is_unsettled(&self) -> bool {
         self.replica.is_unsettled() || !self.replica.is_whole()
+    }
+
+    /// A write of this bundle of which the log has another version.
+    pub(crate) fn forked(&self, bundle: &Bundle) -> Option<Dot> {
+        let is_other = |entry: &&Arc<Entry>| self.replica.entry(entry.dot).is_some_and(|ours| ours != *entry);
+        bundle.entries().iter().find(is_other).map(|entry| entry.dot)
     }
 
     /// Other members have removed or covered our own dots up to `counter`, which we may not have used yet.

@@ -385,3 +385,19 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
     assert_eq!(world.count(|e| matches!(e, Event::Corrupt { .. })), 1);
     assert!(!world.gossip(0).is_converged());
 }
+
+/// Both have the same clock then, and only their latest entries show why they differ.
+#[test]
+fn two_versions_of_one_write_name_their_author() {
+    let mut world = World::new(3, 73);
+    world.run(1_000 * MS);
+    for (node, text) in [(0, "one"), (2, "two")] {
+        let effect = Effect::Set { value: text.as_bytes().to_vec().try_into().unwrap() };
+        let version = Entry { effect, ..deletion(dot(1, 9, 1)) };
+        let message = Message::Push { bundles: vec![signed(version)] };
+        world.handle(node, Input::Message { from: id(1), message });
+    }
+    world.run(5_000 * MS);
+    let forked = dot(1, 9, 1);
+    assert!(world.count(|event| matches!(event, Event::Forked { dot } if *dot == forked)) > 0);
+}

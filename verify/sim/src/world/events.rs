@@ -127,6 +127,7 @@ impl World {
             E::CellsLost { .. } => self.count("cells_lost"),
             E::Replaced { .. } => self.count("sessions_that_deleted"),
             E::CellsRefused { .. } => self.count("cells_refused"),
+            E::Forked { .. } => self.count("forks"),
             E::Skipped { .. } => self.count("skips"),
             E::CheckpointFailed { .. } => self.count("checkpoints_refused"),
             E::Overflow { .. } => self.count("overflows"),
