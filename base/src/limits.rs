@@ -181,6 +181,11 @@ pub const INBOX_FRAMES_MAX: usize = 64;
 pub const INBOX_PEER_BYTES_MAX: usize = 1024 * 1024;
 /// The same for all peers together.
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Share of the driver's time for answering one peer's requests for entries and cells. A newcomer needs about ten times as long to
+/// store an answer as we need to build it, so it hardly waits.
+pub const ANSWER_PERCENT_MAX: u32 = 10;
+/// Time for such answers that a peer may use at once: enough for more than 160,000 cells.
+pub const ANSWER_BURST_MS_MAX: u64 = 250;
 /// Undecodable frames after which a connection is closed.
 pub const BAD_FRAMES_MAX: u32 = 8;
 

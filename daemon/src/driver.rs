@@ -4,6 +4,7 @@
 //! waited, and only then does a timer run. Otherwise a laptop that wakes up would suspect all members.
 
 use crate::admit::Door;
+use crate::budgets::Budgets;
 use crate::clock;
 use crate::gauges::{Connected, Gauges};
 use crate::health::Progress;
@@ -30,6 +31,8 @@ use tokio::time::sleep;
 const STALL_MIN: Duration = Duration::from_millis(100);
 /// Frames handled before timers and clients have their turn.
 const FRAMES_PER_TURN: usize = 256;
+/// The same in time, so that a flood of frames hardly delays clients and commits. It doesn't apply to probes.
+const FRAMES_FOR: Duration = Duration::from_micros(100);
 /// How long a goodbye may take.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a node that stops without a goodbye goes on, so that its last writes reach other members.
@@ -119,6 +122,9 @@ pub(crate) struct Turn {
     shown: BTreeMap<NodeId, Box<Grant>>,
     snapshots: VecDeque<oneshot::Sender<Result<(Snapshot, Live), String>>>,
     compactions: Vec<oneshot::Sender<Result<Compacted, String>>>,
+    budgets: Budgets,
+    /// Whether this process was paused since it last took frames.
+    was_stalled: bool,
     departed: bool,
     ending: Ending,
     leave_by: Option<Moment>,
@@ -151,6 +157,7 @@ impl Driver {
             }
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
             let deadline = self.turn.leave_by.map_or(deadline, |by| deadline.min(by));
+            let deadline = self.resume_peers(now).map_or(deadline, |at| deadline.min(at));
             let ready = clock::now();
             self.note_stall(ready.since(began));
             // What is overdue already is work that goes on at once, and no pause of this process.
@@ -160,7 +167,7 @@ impl Driver {
             began = clock::now();
             self.note_stall(began.since(deadline));
             self.wake(woken);
-            self.take_frames();
+            let is_busy = self.take_frames(began);
             self.take_the_rest();
             let now = clock::now();
             if self.node.next_deadline().is_some_and(|d| d <= now) {
@@ -173,6 +180,10 @@ impl Driver {
             if self.turn.departed || self.turn.leave_by.is_some_and(|by| by <= now) {
                 let ending = self.turn.ending;
                 return self.stop(Stopped::Asked(ending)).await;
+            }
+            if is_busy {
+                // The tasks that this turn has woken may be waiting for this thread.
+                tokio::task::yield_now().await;
             }
         }
     }
@@ -228,12 +239,29 @@ impl Driver {
         }
     }
 
-    fn take_frames(&mut self) {
-        for _ in 0..FRAMES_PER_TURN {
-            let Some((_, inbox)) = &mut self.network else { return };
-            let Some(happening) = inbox.try_next() else { return };
-            self.happening(happening);
+    /// Resumes the bulk lanes of peers that have a budget again. Returns when the next one has.
+    fn resume_peers(&mut self, now: Moment) -> Option<Moment> {
+        let (_, inbox) = self.network.as_mut()?;
+        while let Some(peer) = self.turn.budgets.pop_refilled(now) {
+            inbox.pause_bulk(peer, false);
         }
+        self.turn.budgets.next_deadline()
+    }
+
+    /// Handles waiting frames. Returns whether more may be waiting.
+    fn take_frames(&mut self, began: Moment) -> bool {
+        let until =
+            began + if std::mem::take(&mut self.turn.was_stalled) { STALL_MIN / 2 } else { FRAMES_FOR };
+        for _ in 0..FRAMES_PER_TURN {
+            let Some((_, inbox)) = &mut self.network else { return false };
+            let Some(happening) = inbox.try_next() else { return false };
+            let is_data = matches!(happening, Happening::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
+            self.happening(happening);
+            if is_data && clock::now() >= until {
+                break;
+            }
+        }
+        true
     }
 
     fn take_the_rest(&mut self) {
@@ -261,6 +289,7 @@ impl Driver {
 
     fn note_stall(&mut self, lasted: Duration) {
         if lasted >= STALL_MIN {
+            self.turn.was_stalled = true;
             self.handle(clock::now(), Membership::Stalled { lasted });
         }
     }
@@ -270,9 +299,14 @@ impl Driver {
         match happening {
             Happening::Frame { peer, lane, bytes } => {
                 lock(&self.gauges).in_bytes += bytes.len() as u64;
+                let requests = self.node.gossip().requests();
                 self.handle(now, Input::Frame { from: peer, lane, bytes });
                 if let Some((_, inbox)) = &mut self.network {
-                    inbox.charge(&peer, now, clock::now().since(now));
+                    let took = clock::now().since(now);
+                    inbox.charge(&peer, now, took);
+                    if self.node.gossip().requests() > requests && self.turn.budgets.charge(peer, now, took) {
+                        inbox.pause_bulk(peer, true);
+                    }
                 }
             }
             Happening::Connected { peer, address, dialled, grant, rights } => {

@@ -21,6 +21,7 @@
 
 mod admit;
 mod amount;
+mod budgets;
 mod clock;
 pub mod config;
 mod daemon;

@@ -21,13 +21,15 @@ pub(crate) struct AntiEntropy {
     exchanges: Exchanges,
     pull: Pull,
     transfer: Transfer,
+    /// Requests of peers for entries or cells so far.
+    requests: u64,
 }
 
 /// Time.
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
-        AntiEntropy { summaries: Summaries::default(), exchanges, pull: Pull::new(), transfer }
+        AntiEntropy { summaries: Summaries::default(), exchanges, pull: Pull::new(), transfer, requests: 0 }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
@@ -181,6 +183,10 @@ impl AntiEntropy {
         self.exchanges.met(peer)
     }
 
+    pub(crate) fn requests(&self) -> u64 {
+        self.requests
+    }
+
     /// The progress of the current transfer of whole cells.
     pub(crate) fn coming(&self) -> Option<Coming> {
         self.transfer.coming()
@@ -234,6 +240,7 @@ impl AntiEntropy {
                 }
             }
             Message::Want { chunk, spans } => {
+                self.requests += 1;
                 self.exchanges.sent(from, on_want(cx, state, from, chunk, &spans));
             }
             Message::Chunk { chunk, bundles, cut } => {
@@ -270,10 +277,13 @@ impl AntiEntropy {
                     self.abandon_transfer(cx, state, why);
                 }
             }
-            question => match tell::answer(cx, replica, question) {
-                Ok(answer) => cx.send(from, answer),
-                Err(why) => cx.refuse(from, why),
-            },
+            question => {
+                self.requests += 1;
+                match tell::answer(cx, replica, question) {
+                    Ok(answer) => cx.send(from, answer),
+                    Err(why) => cx.refuse(from, why),
+                }
+            }
         }
         Fetched::default()
     }

@@ -289,6 +289,11 @@ impl Gossip {
         self.anti_entropy.coming()
     }
 
+    /// The number of requests for entries or cells that peers have sent. Answers are expensive, so the driver limits their time.
+    pub fn requests(&self) -> u64 {
+        self.anti_entropy.requests()
+    }
+
     /// The wall-clock time at the last input.
     pub fn wall(&self) -> WallTime {
         self.cx.wall()

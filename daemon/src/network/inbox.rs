@@ -40,12 +40,24 @@ struct Queue {
     is_waiting: bool,
     /// The driver's time for its frames, halved every second.
     cost: Duration,
+    /// Whether its bulk frames have to wait.
+    is_paused: bool,
+}
+
+impl Queue {
+    fn can_deliver(&self, lane: Lane) -> bool {
+        !(self.lanes[lane as usize].is_empty() || self.is_paused && lane == Lane::Bulk)
+    }
+
+    fn is_ready(&self) -> bool {
+        Lane::ALL.into_iter().any(|lane| self.can_deliver(lane))
+    }
 }
 
 #[derive(Default)]
 struct Queues {
     peers: BTreeMap<NodeId, Queue>,
-    /// The peers with frames.
+    /// The peers with frames that can be delivered.
     ready: BTreeSet<NodeId>,
     /// The same of all peers.
     bytes: usize,
@@ -94,8 +106,10 @@ impl FrameSender {
             queues.bytes += bytes.len();
         }
         queue.lanes[lane as usize].push_back(bytes);
-        queues.ready.insert(peer.id);
-        self.0.driver.wake();
+        if queue.is_ready() {
+            queues.ready.insert(peer.id);
+            self.0.driver.wake();
+        }
     }
 }
 
@@ -105,8 +119,8 @@ impl Queues {
     fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(NodeId, Lane, Vec<u8>)> {
         let urgency = |id: &NodeId| {
             let queue = &self.peers[id];
-            let [probe, others @ ..] = &queue.lanes;
-            let is_urgent = if probes { !probe.is_empty() } else { !others.iter().all(VecDeque::is_empty) };
+            let is_urgent =
+                Lane::ALL.into_iter().any(|lane| (lane == Lane::Probe) == probes && queue.can_deliver(lane));
             (first != Some(*id), !is_urgent, queue.cost)
         };
         let id = self.ready.iter().copied().min_by_key(urgency)?;
@@ -116,32 +130,35 @@ impl Queues {
         } else {
             [Lane::Gossip, Lane::Bulk, Lane::Probe]
         };
-        let lane = order.into_iter().find(|lane| !queue.lanes[*lane as usize].is_empty())?;
+        let lane = order.into_iter().find(|lane| queue.can_deliver(*lane))?;
         let bytes = queue.lanes[lane as usize].pop_front()?;
-        let was_full = self.bytes >= INBOX_BYTES_MAX;
-        if lane != Lane::Probe {
-            queue.bytes -= bytes.len();
-            self.bytes -= bytes.len();
-        }
-        if queue.lanes.iter().all(VecDeque::is_empty) {
+        let counted = if lane == Lane::Probe { 0 } else { bytes.len() };
+        queue.bytes -= counted;
+        if !queue.is_ready() {
             self.ready.remove(&id);
         }
         if std::mem::take(&mut queue.is_waiting) {
             queue.peer.wake();
         }
+        self.free(counted);
+        Some((id, lane, bytes))
+    }
+
+    fn free(&mut self, bytes: usize) {
+        let was_full = self.bytes >= INBOX_BYTES_MAX;
+        self.bytes -= bytes;
         if was_full && self.bytes < INBOX_BYTES_MAX {
             for queue in self.peers.values_mut().filter(|queue| queue.is_waiting) {
                 queue.is_waiting = false;
                 queue.peer.wake();
             }
         }
-        Some((id, lane, bytes))
     }
 
     fn remove(&mut self, peer: &NodeId) {
         self.ready.remove(peer);
         if let Some(queue) = self.peers.remove(peer) {
-            self.bytes -= queue.bytes;
+            self.free(queue.bytes);
         }
     }
 }
@@ -186,6 +203,18 @@ impl Inbox {
         }
     }
 
+    /// Holds back a peer's bulk frames, or delivers them again. They are dropped if the peer disconnects meanwhile.
+    pub fn pause_bulk(&mut self, peer: NodeId, is_paused: bool) {
+        let queues = &mut *lock(&self.frames.queues);
+        let Some(queue) = queues.peers.get_mut(&peer) else { return };
+        queue.is_paused = is_paused;
+        if queue.is_ready() {
+            queues.ready.insert(peer);
+        } else {
+            queues.ready.remove(&peer);
+        }
+    }
+
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Happening>> {
         let mut has_ended = false;
         if self.held.is_none() {
@@ -195,8 +224,8 @@ impl Inbox {
                 }
                 Poll::Ready(Some((happening, peer))) => {
                     if let Some(peer) = peer {
-                        let (lanes, bytes, is_waiting, cost) = Default::default();
-                        let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost };
+                        let (lanes, bytes, is_waiting, cost, is_paused) = Default::default();
+                        let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost, is_paused };
                         lock(&self.frames.queues).peers.insert(peer.id, queue);
                         peer.activate();
                     }
@@ -293,6 +322,18 @@ mod tests {
         inbox.charge(&quiet.id, now + Duration::from_secs(30), Duration::from_millis(1));
         frames.put(&quiet, Lane::Gossip, vec![1]);
         assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
+    }
+
+    #[test]
+    fn a_paused_bulk_lane_delays_no_other_lane() {
+        let (frames, mut inbox, [peer], _events) = connected();
+        frames.put(&peer, Lane::Bulk, vec![1]);
+        inbox.pause_bulk(peer.id, true);
+        Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
+        let lanes = |inbox: &mut Inbox| std::iter::from_fn(|| Some(next(inbox)?.1)).collect::<Vec<_>>();
+        assert_eq!(lanes(&mut inbox), [Lane::Probe, Lane::Gossip]);
+        inbox.pause_bulk(peer.id, false);
+        assert_eq!(lanes(&mut inbox), [Lane::Bulk, Lane::Bulk]);
     }
 
     #[test]

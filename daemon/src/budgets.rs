@@ -1,0 +1,75 @@
+//! The time that the driver spends on each peer's requests for entries and cells.
+//!
+//! Such a request has a few bytes, and its answer takes up to a millisecond. So each peer has a token bucket of time: it holds
+//! [`ANSWER_BURST_MS_MAX`], and refills at [`ANSWER_PERCENT_MAX`] of the time that passes. While it is empty, the peer's bulk
+//! frames wait in the inbox. A new connection doesn't refill it.
+
+use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_PERCENT_MAX};
+use chinwag_base::{Moment, NodeId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The most that one answer is charged. If it took longer, this process was paused.
+const CHARGE_MAX: Duration = Duration::from_millis(20);
+
+#[derive(Debug, Default)]
+pub(crate) struct Budgets {
+    /// When each bucket is full again.
+    full_at: BTreeMap<NodeId, Moment>,
+    /// Until when each empty bucket stays empty.
+    empty_until: BTreeMap<NodeId, Moment>,
+}
+
+impl Budgets {
+    /// Charges a peer for an answer. Returns whether its bucket is empty now.
+    pub(crate) fn charge(&mut self, peer: NodeId, now: Moment, took: Duration) -> bool {
+        let refill = |time: Duration| time * 100 / ANSWER_PERCENT_MAX;
+        self.full_at.retain(|_, at| *at > now);
+        let full_at = self.full_at.entry(peer).or_insert(now);
+        *full_at += refill(took.min(CHARGE_MAX));
+        let debt = full_at.since(now).checked_sub(refill(Duration::from_millis(ANSWER_BURST_MS_MAX)));
+        self.empty_until.extend(debt.map(|debt| (peer, now + debt)));
+        debt.is_some()
+    }
+
+    /// When [`Self::pop_refilled`] returns the next peer.
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.empty_until.values().min().copied()
+    }
+
+    /// A peer whose bucket is no longer empty.
+    pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<NodeId> {
+        let peer = *self.empty_until.iter().find(|(_, until)| **until <= now)?.0;
+        self.empty_until.remove(&peer);
+        Some(peer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId::from_bytes([1; 32]);
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn a_flood_gets_its_burst_and_then_its_share() {
+        let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
+        while now < Moment::from_millis(100_000) {
+            (now, answers) = (now + MS, answers + 1);
+            if budgets.charge(PEER, now, MS) {
+                assert!(answers >= ANSWER_BURST_MS_MAX);
+                now = budgets.next_deadline().unwrap();
+                assert_eq!([now - MS, now, now].map(|at| budgets.pop_refilled(at)), [None, Some(PEER), None]);
+            }
+        }
+        let allowed = ANSWER_BURST_MS_MAX + 1_000 * u64::from(ANSWER_PERCENT_MAX);
+        assert!(answers.abs_diff(allowed) <= 1, "{answers}");
+        assert!(!budgets.charge(NodeId::from_bytes([2; 32]), now, MS), "each peer has its own bucket");
+    }
+
+    #[test]
+    fn a_pause_of_this_process_does_not_empty_a_bucket() {
+        assert!(!Budgets::default().charge(PEER, Moment::ZERO, Duration::from_secs(3_600)));
+    }
+}
