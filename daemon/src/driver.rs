@@ -533,6 +533,12 @@ impl Driver {
                 let mut gauges = lock(&self.gauges);
                 *gauges.stuck_exchanges.entry(*peer).or_default() += 1;
             }
+            chinwag_node::Event::Gossip(chinwag_gossip::Event::Forked { dot }) => {
+                let author = dot.replica.node;
+                if self.node.membership().member(clock::now(), &author).is_some() {
+                    lock(&self.gauges).forked.insert(author);
+                }
+            }
             chinwag_node::Event::Membership(chinwag_membership::Event::Conflict { generation }) => {
                 self.turn.failed = Some(format!(
                     "another live process has this node's key (its generation is {generation}); one of the two must stop"

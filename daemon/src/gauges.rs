@@ -1,7 +1,7 @@
 //! Traffic and faults, for the API.
 
 use chinwag_base::{Address, Moment, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Traffic, connections and storage faults, for the API.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +22,8 @@ pub(crate) struct Gauges {
     /// Exchanges of state that timed out since the last complete one, by peer. Only members have exchanges, so it is
     /// bounded as they are.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
+    /// Members that have signed two versions of one write.
+    pub(crate) forked: BTreeSet<NodeId>,
     samples: Vec<(Moment, [u64; 3])>,
 }
 

@@ -73,6 +73,7 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
     let (others, silence) = look.await?;
     let addresses = shared.addresses();
     let names: BTreeMap<NodeId, String> = others.iter().map(|other| (other.id, other.name.clone())).collect();
+    findings.extend(forks(&gauges, &names));
     if let Some(silence) = silence {
         let is_offline = silence.kind == OFFLINE;
         findings.push(unreachable(silence));
@@ -292,6 +293,15 @@ fn exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Option<Findin
     })
 }
 
+/// The members that have signed two versions of one write, until they are evicted.
+fn forks(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Vec<Finding> {
+    let finding = |name: &String| {
+        let message = format!("{name} has signed two versions of one write: its key may be stolen");
+        Finding::bad("fork", message, format!("chinwag evict {name} --dry-run"))
+    };
+    gauges.forked.iter().filter_map(|id| names.get(id)).map(finding).collect()
+}
+
 /// The member's QUIC address on the network on which it is connected, or else any.
 fn quic_port(other: &Other, connected: &Connected) -> Option<SocketAddr> {
     let quic = || other.addresses.iter().filter(|a| a.transport == Transport::Quic && a.is_usable());
@@ -373,6 +383,15 @@ mod tests {
         assert_eq!(down(&[other("ada", false), other("cy", true)]), Some(one));
         let many = down(&["a", "b", "c", "d", "e"].map(|name| other(name, true))).unwrap();
         assert_eq!((many.message.as_str(), many.tries.len()), ("a, b, c and 2 more are down", NAMED_MAX));
+    }
+
+    #[test]
+    fn the_author_of_a_fork_is_named_while_it_is_a_member() {
+        let [ada, cy, evicted] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
+        let mut gauges = Gauges::default();
+        gauges.forked.extend([cy, evicted]);
+        let found = forks(&gauges, &[(ada, "ada".into()), (cy, "cy".into())].into());
+        assert!(matches!(&found[..], [one] if one.message.starts_with("cy has signed two")), "{found:?}");
     }
 
     #[test]
