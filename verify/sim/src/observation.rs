@@ -95,6 +95,29 @@ pub enum Fact {
         /// Whether its author has written it, as far as the author is correct, and may write the key.
         is_genuine: bool,
     },
+    /// A commit took values away that none of its entries removes, in a run with hostile members.
+    Erased {
+        /// The host.
+        host: Host,
+        /// The register values and set elements without a lease that are gone.
+        erased: Vec<Lost>,
+        /// The values that the commit saved.
+        saved: Vec<Lost>,
+    },
+    /// A node's roll has an eviction. Repeated at the end of the run.
+    Evicted {
+        /// The node's host.
+        host: Host,
+        /// The evicted member.
+        about: Host,
+    },
+    /// A node handles a frame of a hostile member.
+    Heard {
+        /// The node's host.
+        host: Host,
+        /// The hostile member.
+        from: Host,
+    },
     /// A link was cut in one direction.
     Cut {
         /// The sending host.

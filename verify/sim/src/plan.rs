@@ -39,7 +39,8 @@ pub struct Plan {
     /// Hosts that aren't restarted when everything is mended.
     #[serde(default)]
     pub gone: Vec<Host>,
-    /// Members with a changed program. They stop when everything is mended, and an admin evicts them.
+    /// Members with a changed program. They stop when everything is mended, and an admin evicts them. With an odd seed it
+    /// also does so after two thirds of the faults, while they run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
     /// Client operations and faults, in time order.

@@ -32,3 +32,25 @@ pub trait Saboteur {
         let _ = (host, config, generation, recovered);
     }
 }
+
+/// Two saboteurs, one after the other.
+impl Saboteur for [Box<dyn Saboteur>; 2] {
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
+        self.iter_mut().try_fold(input, |input, saboteur| saboteur.input(host, input))
+    }
+
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        let [first, second] = self;
+        first.output(host, output).into_iter().flat_map(|output| second.output(host, output)).collect()
+    }
+
+    fn start(
+        &mut self,
+        host: Host,
+        config: &mut Config,
+        generation: &mut Generation,
+        recovered: &mut Recovered,
+    ) {
+        self.iter_mut().for_each(|saboteur| saboteur.start(host, config, generation, recovered));
+    }
+}

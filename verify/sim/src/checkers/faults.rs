@@ -17,6 +17,8 @@ pub(super) struct Faults {
     begun: Bits,
     /// When a host's process last restarted, ended, was paused or resumed.
     changed: Vec<Option<Moment>>,
+    /// Hosts that members refuse.
+    evicted: BTreeSet<Host>,
     cuts: BTreeSet<(Host, Host)>,
     /// When a cut was last mended.
     mended: Option<Moment>,
@@ -49,6 +51,9 @@ impl Faults {
                     self.awake.insert(host.index());
                 }
                 self.change(*host, now);
+            }
+            Fact::Evicted { about, .. } if self.runs(*about) => {
+                self.evicted.insert(*about);
             }
             Fact::Cut { from, to } => {
                 self.cuts.insert((*from, *to));
@@ -83,9 +88,11 @@ impl Faults {
         !self.cuts.is_empty() || self.mended.is_some_and(|mended| now.since(mended) <= aftermath)
     }
 
-    /// Whether this host is paused, or was restarted, stopped or paused within `aftermath` before `now`.
+    /// Whether this host is paused, was evicted while it ran, or was restarted, stopped or paused within `aftermath` before `now`.
     pub(super) fn is_disturbed(&self, host: Host, now: Moment, aftermath: Duration) -> bool {
-        self.is_paused(host) || self.changed(host).is_some_and(|changed| now.since(changed) <= aftermath)
+        self.is_paused(host)
+            || self.evicted.contains(&host)
+            || self.changed(host).is_some_and(|changed| now.since(changed) <= aftermath)
     }
 }
 

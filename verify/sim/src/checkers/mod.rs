@@ -16,6 +16,8 @@ pub mod bounds;
 pub mod convergence;
 pub mod counters;
 pub mod crash_known;
+pub mod erasure;
+pub mod eviction;
 pub mod false_death;
 pub mod incarnations;
 pub mod reach;
@@ -33,6 +35,8 @@ pub use bounds::Bounds;
 pub use convergence::Convergence;
 pub use counters::Counters;
 pub use crash_known::{CrashKnown, Detection};
+pub use erasure::Erasure;
+pub use eviction::Eviction;
 pub use false_death::FalseDeath;
 pub use incarnations::Incarnations;
 pub use reach::Reach;
@@ -88,6 +92,8 @@ pub fn all(patience: Patience) -> Checkers {
     Checkers::new(vec![
         Box::new(Acknowledged::default()),
         Box::new(Authorship::default()),
+        Box::new(Erasure::default()),
+        Box::new(Eviction::default()),
         Box::new(SetFull::default()),
         Box::new(Resurrection::default()),
         Box::new(Counters::default()),

@@ -1,7 +1,10 @@
 //! Mutants: nodes with one broken rule each, which the checker of that rule must detect.
 
 use crate::observation::Host;
-use crate::plan::{Action, DiskPlan, NetworkPlan, Plan, StatePlan, Step, Transport, WaitFor, Wish};
+use crate::plan::{
+    Action, DiskPlan, Hostile, HostileRights, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
+    Wish,
+};
 use crate::run::{run, run_in};
 use crate::sabotage::Saboteur;
 use crate::world::World;
@@ -530,4 +533,80 @@ impl Saboteur for TooLong {
 #[test]
 fn an_oversized_frame_is_detected() {
     killed_by("bounds", &seeds()[..1], || TooLong);
+}
+
+/// Short logs and a hostile member, which is evicted while it runs. Then a correct member restarts.
+fn attacked(rights: HostileRights, trick: Trick) -> [Plan; 2] {
+    [1, 3].map(|seed| {
+        let host = Host(1);
+        let mut plan =
+            with(seed, &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })]);
+        (plan.state.log_bytes, plan.heal_ms) = (500, 48_000);
+        plan.hostile = vec![Hostile { host: Host(5), rights, tricks: vec![trick] }];
+        plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
+        plan
+    })
+}
+
+/// Accepts any signature: each received bundle gets a valid one.
+struct SignsAnew;
+
+impl Saboteur for SignsAnew {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Frame { lane, bytes, .. } = &mut input {
+            in_gossip(*lane, bytes, |message| {
+                for bundle in bundles_of(message).into_iter().flatten() {
+                    let author = (0..6).map(|n| keypair(Host(n))).find(|key| key.id() == bundle.author());
+                    *bundle = Signer::new(author.unwrap(), overlay()).sign(bundle.entries()).remove(0);
+                }
+            });
+        }
+        Some(input)
+    }
+}
+
+#[test]
+fn an_accepted_forgery_is_detected() {
+    killed_by("authorship", &attacked(HostileRights::Reader, Trick::Forge), || SignsAnew);
+}
+
+/// Doesn't save the values that whole cells replace.
+struct SavesNothing;
+
+impl Saboteur for SavesNothing {
+    fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
+        if let Output::Persist { replaced, .. } = &mut output {
+            replaced.clear();
+        }
+        vec![output]
+    }
+}
+
+#[test]
+fn an_unsaved_erasure_is_detected() {
+    killed_by("erasure", &attacked(HostileRights::Member, Trick::Erase), || SavesNothing);
+}
+
+/// Loses its roll with a restart, and ignores the notices of peers from then on.
+#[derive(Default)]
+struct ForgetsEvictions(BTreeSet<Host>);
+
+impl Saboteur for ForgetsEvictions {
+    fn start(&mut self, host: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
+        if !std::mem::take(&mut recovered.notices).is_empty() {
+            self.0.insert(host);
+        }
+    }
+
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
+        let Input::Frame { lane, bytes, .. } = &input else { return Some(input) };
+        let is_ignored = self.0.contains(&host)
+            && matches!(wire::decode(*lane, bytes), Ok(Frame::Membership(Message::Notices(_))));
+        (!is_ignored).then_some(input)
+    }
+}
+
+#[test]
+fn a_forgotten_eviction_is_detected() {
+    killed_by("eviction", &attacked(HostileRights::Member, Trick::Write), ForgetsEvictions::default);
 }

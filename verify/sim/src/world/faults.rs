@@ -6,9 +6,7 @@ use super::happening::Happening;
 use super::machine::{FOUNDER, Run, overlay};
 use crate::observation::{Damage, Fact, Host, Lost as LostWrite, Stop};
 use crate::plan::{Action, Hostile, StatePlan, Transport};
-use chinwag_base::{
-    Eviction, Generation, Moment, Notice, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RequestId, Value,
-};
+use chinwag_base::{Generation, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RequestId, Value};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_membership::Lost;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
@@ -368,22 +366,18 @@ impl World {
     /// In every second run, an admin orders a permanently gone host to be forgotten, if its view shows the host as
     /// gone. In every fourth, it evicts the host instead.
     fn part_with(&mut self, host: Host) {
-        // The result shows in the members' beliefs, so no answer is awaited.
-        let input = match self.plan.seed % 4 {
-            _ if host == FOUNDER => return,
-            0 | 2 if !self.plan.is_hostile(host) => {
-                chinwag_membership::Input::Forget { request: RequestId(u64::MAX), id: self.id_of(host) }
-            }
-            step if step == 1 || self.plan.is_hostile(host) => {
-                let (admin, gone) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
-                let (node, name, at) = (gone.keypair.id(), gone.name.clone(), admin.wall(self.now));
-                let eviction = Eviction::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
-                let eviction = eviction.expect("an eviction, because the founder is an admin");
-                chinwag_membership::Input::Notices(vec![Arc::new(Notice::Eviction(eviction))])
-            }
-            _ => return,
-        };
-        self.give(FOUNDER, input);
+        if host == FOUNDER {
+            return;
+        }
+        if self.plan.seed % 4 == 1 || self.plan.is_hostile(host) {
+            self.evict(host);
+        } else if self.plan.seed.is_multiple_of(2) {
+            // The result shows in the members' beliefs, so no answer is awaited.
+            self.give(
+                FOUNDER,
+                chinwag_membership::Input::Forget { request: RequestId(u64::MAX), id: self.id_of(host) },
+            );
+        }
     }
 
     /// Time since the start of the run.

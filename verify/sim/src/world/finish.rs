@@ -201,6 +201,9 @@ impl World {
             }
             let local = self.moment_of(*host);
             for about in self.hosts().filter(|about| about != host) {
+                if self.refuses(*host, about) {
+                    self.observe(Fact::Evicted { host: *host, about });
+                }
                 let id = self.id_of(about);
                 let state = self.node(*host).and_then(|n| n.membership().member(local, &id)).map(|m| m.state);
                 self.observe(Fact::Believes { host: *host, about, state });

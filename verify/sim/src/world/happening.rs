@@ -17,6 +17,8 @@ pub(crate) type ConnectionId = u32;
 pub(crate) enum Happening {
     /// Executes the step of the plan with this number.
     Step(usize),
+    /// The founder evicts a hostile member that still runs.
+    Evict(Host),
     /// Ends all faults.
     Heal,
     /// Checks the hosts.
@@ -81,6 +83,7 @@ impl Happening {
             Happening::Loaded { .. } => 16,
             Happening::Gone(..) => 17,
             Happening::Fails(..) => 18,
+            Happening::Evict(_) => 19,
         }
     }
 }

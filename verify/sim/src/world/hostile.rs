@@ -9,7 +9,9 @@ use crate::observation::{Fact, Host, Lost, Request};
 use crate::plan::{Hostile as Plan, HostileRights, Trick};
 use crate::sabotage::Saboteur;
 use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Rights, Value};
-use chinwag_crdt::{Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, Promise, Read, Replaced, Row, Signer};
+use chinwag_crdt::{
+    Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Promise, Read, Replaced, Row, Signer,
+};
 use chinwag_gossip::{Message, Spans};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Input, Output};
@@ -50,9 +52,13 @@ impl Saboteur for Hostiles {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Some(hostile) = self.0.iter_mut().find(|hostile| hostile.host == host)
             && let Input::Frame { lane, bytes, .. } = &input
-            && let Ok(Frame::Gossip(message)) = wire::decode(*lane, bytes)
         {
-            hostile.listen(&message);
+            match wire::decode(*lane, bytes) {
+                Ok(Frame::Gossip(message)) => hostile.listen(&message),
+                // It ignores evictions, and keeps dialling after its own.
+                Ok(Frame::Membership(chinwag_membership::Message::Notices(_))) => return None,
+                _ => {}
+            }
         }
         Some(input)
     }
@@ -211,6 +217,10 @@ fn signed(author: &Keypair, entry: Entry) -> Arc<Bundle> {
     Signer::new(author.clone(), overlay()).sign(&[Arc::new(entry)]).remove(0)
 }
 
+fn entries(rows: &[Row]) -> impl Iterator<Item = &Arc<Entry>> {
+    rows.iter().flat_map(|row| if let Row::Bundle(bundle) = row { bundle.entries() } else { &[] })
+}
+
 /// The rights of a host.
 pub(super) fn rights(plan: &crate::plan::Plan, host: Host) -> Rights {
     let hostile = plan.hostile.iter().find(|hostile| hostile.host == host);
@@ -238,9 +248,7 @@ impl World {
         if self.plan.is_hostile(host) {
             return;
         }
-        let bundles =
-            rows.iter().filter_map(|row| if let Row::Bundle(bundle) = row { Some(bundle) } else { None });
-        for entry in bundles.flat_map(|bundle| bundle.entries()) {
+        for entry in entries(rows) {
             if !self.plan.hostile.is_empty() {
                 self.judge(host, entry);
             }
@@ -295,10 +303,10 @@ impl World {
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
-    /// Values that whole cells are about to take away here, and that are saved before. Only cells of a member that may write
-    /// everything can do that.
+    /// Values that whole cells are about to take away here, and that are saved before. Their loss is excused only if a
+    /// hostile member may write everything.
     pub(crate) fn note_replaced(&mut self, host: Host, replaced: &[Replaced]) {
-        if replaced.is_empty() || !self.plan.has_hostile_writer() {
+        if self.plan.hostile.is_empty() {
             return;
         }
         let mut lost = Vec::new();
@@ -310,7 +318,44 @@ impl World {
             };
             lost.extend(values.into_iter().map(|value| Lost { key: key.clone(), value, request: None }));
         }
-        self.count("saved_values");
-        self.observe(Fact::Damaged { host, how: None, lost });
+        self.saved.insert(host, lost.clone());
+        if !lost.is_empty() && self.plan.has_hostile_writer() {
+            self.count("saved_values");
+            self.observe(Fact::Damaged { host, how: None, lost });
+        }
+    }
+
+    /// The values of a correct member that no entry in these rows removes. Empty if a hostile member can't have sent any row.
+    pub(super) fn values_at_risk(&self, host: Host, rows: &[Row]) -> BTreeSet<Dot> {
+        let is_correct = |row: &Row| matches!(row, Row::Bundle(bundle) if self.host_of(&bundle.author()).is_some_and(|it| !self.plan.is_hostile(it)));
+        if self.plan.hostile.is_empty() || self.plan.is_hostile(host) || rows.iter().all(is_correct) {
+            return BTreeSet::new();
+        }
+        let mut dots = self.dots_in_cells(host);
+        entries(rows).flat_map(|entry| entry.removed.iter()).for_each(|dot| _ = dots.remove(&dot));
+        dots
+    }
+
+    fn dots_in_cells(&self, host: Host) -> BTreeSet<Dot> {
+        // A run has fewer cells than fit one slice.
+        let slice = self.node(host).map(|node| node.gossip().replica().slice_after(None, usize::MAX));
+        let parts = slice.into_iter().flat_map(|slice| slice.cells).flat_map(|(_, parts)| parts);
+        parts
+            .filter_map(|part| match part.id() {
+                PartId::Sibling(dot) | PartId::Element(dot) => Some(dot),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// Reports which of the values from before a commit are gone.
+    pub(super) fn note_erased(&mut self, host: Host, before: &BTreeSet<Dot>, saved: Vec<Lost>) {
+        if before.is_empty() {
+            return;
+        }
+        let after = self.dots_in_cells(host);
+        let gone = before.difference(&after).filter_map(|dot| self.archive.get(dot));
+        let erased = gone.map(|entry| self.lost(entry)).filter(|lost| lost.value.is_some()).collect();
+        self.observe(Fact::Erased { host, erased, saved });
     }
 }

@@ -121,6 +121,11 @@ impl World {
         if let Some(paused) = [from, to].into_iter().find(|host| !self.machines[host.index()].runs()) {
             return self.machines[paused.index()].inbox.push(Happening::Admitted { from, to, dial, lives });
         }
+        if self.refuses(from, to) || self.refuses(to, from) {
+            self.count("evicted_refused");
+            let (life, why) = (lives.0, DialFailure::Denied("evicted".to_owned()));
+            return self.queue.put(self.now, Happening::DialFailed { host: from, life, peer: to, dial, why });
+        }
         if self.machines[to.index()].links.len() >= CONNECTIONS_INBOUND_MAX
             && !self.machines[to.index()].links.contains_key(&from)
         {

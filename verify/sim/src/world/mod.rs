@@ -8,6 +8,7 @@
 mod clients;
 mod disk;
 mod events;
+mod eviction;
 mod faults;
 mod finish;
 mod happening;
@@ -18,7 +19,7 @@ mod network;
 
 pub use network::Traffic;
 
-use crate::observation::{Fact, Host, Observation, Request, Stop};
+use crate::observation::{Fact, Host, Lost, Observation, Request, Stop};
 use crate::plan::Plan;
 use crate::sabotage::Saboteur;
 use crate::words::Line;
@@ -64,6 +65,8 @@ pub struct World {
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
     /// Writes that a hostile member has removed before they were made.
     pub(crate) doomed: BTreeSet<Dot>,
+    /// The values that the latest commit of each host saves.
+    saved: BTreeMap<Host, Vec<Lost>>,
     /// The request behind each acknowledged write.
     pub(crate) written: BTreeMap<Dot, Request>,
     /// Every key ever written; all are read at the end.
@@ -119,6 +122,7 @@ impl World {
             traffic: Traffic::default(),
             archive: BTreeMap::new(),
             doomed: BTreeSet::new(),
+            saved: BTreeMap::new(),
             written: BTreeMap::new(),
             keys: BTreeSet::new(),
             requests: 0,
@@ -144,6 +148,11 @@ impl World {
         for (number, step) in world.plan.steps.iter().enumerate() {
             world.queue.put(Moment::from_millis(step.at_ms), Happening::Step(number));
         }
+        if !world.plan.seed.is_multiple_of(2) {
+            for hostile in &world.plan.hostile {
+                world.queue.put(Moment::ZERO + world.plan.heal() * 2 / 3, Happening::Evict(hostile.host));
+            }
+        }
         world.queue.put(Moment::ZERO + world.plan.heal(), Happening::Heal);
         world
     }
@@ -151,7 +160,10 @@ impl World {
     /// Adds a mutant between the nodes and the world.
     #[must_use]
     pub fn with_saboteur(mut self, saboteur: Box<dyn Saboteur>) -> Self {
-        self.saboteur = Some(saboteur);
+        self.saboteur = Some(match self.saboteur.take() {
+            Some(hostiles) => Box::new([hostiles, saboteur]),
+            None => saboteur,
+        });
         self
     }
 
@@ -292,6 +304,7 @@ impl World {
                 let action = self.plan.steps[number].action.clone();
                 self.act(action);
             }
+            Happening::Evict(host) => self.evict(host),
             Happening::Heal => self.heal(),
             Happening::Look => self.look(),
             Happening::Join(host) => self.start(host, None),
@@ -386,6 +399,9 @@ impl World {
             return machine.inbox.push(Happening::Frame { connection, to, lane, bytes });
         }
         self.taken(connection, 1 - to, lane, bytes.len());
+        if self.plan.is_hostile(peer) {
+            self.observe(Fact::Heard { host, from: peer });
+        }
         let from = self.id_of(peer);
         self.give(host, Input::Frame { from, lane, bytes });
     }
@@ -404,7 +420,10 @@ impl World {
         machine.disk.commit(first, rows);
         self.note_durable(host, rows);
         self.count("commits");
+        let saved = self.saved.remove(&host).unwrap_or_default();
+        let before = self.values_at_risk(host, rows);
         self.give(host, Gossip::Persisted { batch });
+        self.note_erased(host, &before, saved);
     }
 
     fn on_written_down(&mut self, host: Host, life: Life, checkpoint: &Checkpoint, cut: u64) {
@@ -554,7 +573,10 @@ impl World {
             Output::Forget(id) => {
                 self.machines[host.index()].disk.book.remove(&id);
             }
-            Output::Enrol(notices) => self.machines[host.index()].disk.roll.extend(notices),
+            Output::Enrol(notices) => {
+                self.machines[host.index()].disk.roll.extend(notices);
+                self.follow_roll(host, node.membership().roll());
+            }
             Output::Reply { request, reply } => self.answered(host, request, reply, node),
             Output::Event(event) => self.event(host, event),
             Output::Departed => {

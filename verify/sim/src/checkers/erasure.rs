@@ -1,0 +1,52 @@
+//! A value vanishes from a member only if an entry removes it, or if the member has saved it first.
+//!
+//! Whole cells have no signatures, so a hostile member can leave values out. They must be saved (in the daemon's `replaced`
+//! files) by the commit that takes them away, or by an earlier one: a cell that arrives in several slices is saved once.
+//! The rule covers register values and set elements without a lease.
+
+use super::Checker;
+use crate::observation::{Fact, Host, Lost, Observation};
+use std::collections::BTreeSet;
+
+/// Compares what each commit erases with what its host has saved, in runs with hostile members.
+#[derive(Debug, Default)]
+pub struct Erasure {
+    saved: BTreeSet<(Host, Lost)>,
+    erased: u64,
+}
+
+impl Checker for Erasure {
+    fn name(&self) -> &'static str {
+        "erasure"
+    }
+
+    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+        let Fact::Erased { host, erased, saved } = &observation.fact else { return };
+        self.erased += erased.len() as u64;
+        self.saved.extend(saved.iter().map(|saved| (*host, saved.clone())));
+        for lost in erased {
+            if !self.saved.contains(&(*host, Lost { request: None, ..lost.clone() })) {
+                wrong.push(format!("{host} has erased {:?} of {} without saving it", lost.value, lost.key));
+            }
+        }
+    }
+
+    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+        vec![("values erased without an entry", self.erased)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkers::history::*;
+
+    #[test]
+    fn an_erased_value_must_be_saved_under_its_key() {
+        for (key, value, violations) in [("a", "1", 0), ("a", "2", 1), ("b", "1", 1)] {
+            let (erased, saved) = (vec![lost("a", "1", Some(7))], vec![lost(key, value, None)]);
+            let history = [Fact::Erased { host: Host(0), erased, saved }];
+            assert_eq!(judge_untimed(&mut Erasure::default(), history).len(), violations);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! An eviction reaches every member, and is final.
+//!
+//! A member that has stored an eviction handles no frame of the evicted node and never shows it as alive, also after a
+//! restart. Only a damaged disk makes it forget. At the end, all running members know each eviction that one of them knows.
+
+use super::Checker;
+use crate::observation::{Fact, Host, Observation};
+use chinwag_membership::State;
+use std::collections::BTreeSet;
+
+/// Follows which member knows which eviction.
+#[derive(Debug, Default)]
+pub struct Eviction {
+    running: BTreeSet<Host>,
+    /// Pairs of a member and an evicted node.
+    known: BTreeSet<(Host, Host)>,
+}
+
+impl Checker for Eviction {
+    fn name(&self) -> &'static str {
+        "eviction"
+    }
+
+    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+        let Eviction { running, known } = self;
+        match observation.fact {
+            Fact::Started { host } => _ = running.insert(host),
+            Fact::Stopped { host, .. } => _ = running.remove(&host),
+            Fact::Evicted { host, about } => _ = known.insert((host, about)),
+            Fact::Damaged { host, how: Some(_), .. } => known.retain(|(member, _)| *member != host),
+            Fact::Heard { host, from } if known.contains(&(host, from)) => {
+                wrong.push(format!("{host} handles a frame of {from} after its eviction"));
+            }
+            Fact::Believed { host, about, state: State::Alive, .. }
+            | Fact::Believes { host, about, state: Some(State::Alive) }
+                if known.contains(&(host, about)) =>
+            {
+                wrong.push(format!("{host} shows {about} as alive after its eviction"));
+            }
+            Fact::Ended => {
+                let evicted = known.iter().filter(|(host, _)| running.contains(host));
+                for about in evicted.map(|(_, about)| *about).collect::<BTreeSet<_>>() {
+                    let unaware = running.iter().filter(|host| !known.contains(&(**host, about)));
+                    wrong.extend(unaware.map(|host| format!("{host} lacks the eviction of {about}")));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+        vec![("evictions stored", self.known.len() as u64)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkers::history::*;
+
+    fn evicted(host: u32) -> Fact {
+        Fact::Evicted { host: Host(host), about: Host(2) }
+    }
+
+    fn violations<const N: usize>(facts: [Fact; N]) -> usize {
+        let history = [started(0), started(1), evicted(0)].into_iter().chain(facts);
+        let (mut checker, mut wrong) = (Eviction::default(), Vec::new());
+        history.for_each(|fact| checker.observe(&at(0, fact), &mut wrong));
+        wrong.len()
+    }
+
+    #[test]
+    fn an_evicted_node_stays_out() {
+        let heard = |host| Fact::Heard { host: Host(host), from: Host(2) };
+        assert_eq!(violations([heard(1), damaged(0, []), heard(0)]), 0);
+        assert_eq!(violations([stopped(0), started(0), heard(0)]), 1);
+        assert_eq!(violations([believed(0, 2, State::Alive)]), 1);
+    }
+
+    #[test]
+    fn all_running_members_know_at_the_end() {
+        assert_eq!(violations([evicted(1), Fact::Ended]), 0);
+        assert_eq!(violations([Fact::Ended]), 1);
+    }
+}
