@@ -36,7 +36,7 @@ struct Hostile {
 }
 
 impl Hostiles {
-    pub(super) fn new(plans: &[Plan], seed: u64) -> Option<Box<dyn Saboteur>> {
+    pub(super) fn saboteur(plans: &[Plan], seed: u64) -> Option<Box<dyn Saboteur>> {
         let hostile = |plan: &Plan| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(100 + u64::from(plan.host.0));

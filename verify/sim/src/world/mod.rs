@@ -136,7 +136,7 @@ impl World {
             tally: Tally::new(),
             stage: Stage::Faults,
             looks: finish::Looks::default(),
-            saboteur: hostile::Hostiles::new(&plan.hostile, plan.seed),
+            saboteur: hostile::Hostiles::saboteur(&plan.hostile, plan.seed),
             tracer: None,
             plan,
         };
