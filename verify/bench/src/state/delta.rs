@@ -81,7 +81,7 @@ pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Res
     let rules = Rules { delivery: Delivery::Streams, timed: true, ..Rules::default() };
     let mut world = World::new(config, rules, 1);
     let recovered = if in_log {
-        let rows = (1..).zip(base.iter().cloned().map(chinwag_crdt::Row::Write)).collect();
+        let rows = material::log(&base);
         Recovered { rows, ..Recovered::default() }
     } else {
         let whole = material::replica_of(material::replica(9_999, 1), &base);
@@ -93,7 +93,7 @@ pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Res
     world.tell_members(&writers);
     world.connect(0, 1);
     for peer in writers {
-        world.handle(1, Input::PeerUp { peer, rights: Rights::Member });
+        world.handle(1, Input::PeerUp { peer, rights: chinwag_base::Rights::Member });
     }
     world.run(MEET);
     ensure!(world.are_equal(0, 1), "the two replicas begin with the same");

@@ -5,7 +5,6 @@ use super::figures::{Bound, Column, Of, Sheet};
 use super::material::{self, Material};
 use super::world::{Rules, World};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_crdt::Row;
 use chinwag_gossip::{Config, Recovered};
 use chinwag_world::World as _;
 use serde_json::json;
@@ -65,7 +64,7 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
     let base = material.write(0..material.keys())?;
     let ideal: usize = base.iter().map(|entry| material::ideal_bytes(entry)).sum();
     let recovered = if in_log {
-        let rows = (1..).zip(base.iter().cloned().map(Row::Write)).collect();
+        let rows = material::log(&base);
         Recovered { rows, ..Recovered::default() }
     } else {
         let whole = material::replica_of(material::replica(9_999, 1), &base);

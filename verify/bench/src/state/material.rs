@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use chinwag_base::{Generation, Key, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime, codec};
-use chinwag_crdt::{Checkpoint, Dot, Dots, Effect, Entry, Hlc, Op, Place, Replica, Signer, Stock};
+use chinwag_crdt::{Checkpoint, Dot, Dots, Effect, Entry, Hlc, Op, Place, Replica, Row, Signer, Stock};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::Arc;
@@ -162,6 +162,14 @@ pub fn checkpoint(replica: &Replica) -> Checkpoint<Stock> {
 /// Signs for every writer. Signatures are checked before messages reach a `Gossip`.
 pub fn signer() -> Signer {
     Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]))
+}
+
+/// These entries as the rows of a log, in bundles that are as large as possible. Unsigned entries wouldn't be sent to peers.
+pub fn log(entries: &[Arc<Entry>]) -> Vec<(u64, Row)> {
+    let mut entries = entries.to_vec();
+    entries.sort_by_key(|entry| entry.dot);
+    let lives = entries.chunk_by(|one, next| one.dot.replica == next.dot.replica);
+    (1..).zip(lives.flat_map(|entries| signer().sign(entries)).map(Row::Bundle)).collect()
 }
 
 /// A replica that has applied these entries.

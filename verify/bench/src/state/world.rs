@@ -8,7 +8,7 @@ use super::material::{WALL_MS, node, signer};
 use crate::cost;
 use crate::membership::network::Network;
 use crate::membership::options::Delivery;
-use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, Rights, WallTime};
 use chinwag_crdt::{Dot, Op};
 use chinwag_gossip::{
     BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, Recovered, RequestId, Wait,
