@@ -211,6 +211,12 @@ impl Handle {
         Ok(self.shared.running().await?.papers.clone())
     }
 
+    /// Its connections, on which a benchmark sends the frames of a hostile member. Not stable.
+    #[doc(hidden)]
+    pub async fn network(&self) -> Option<crate::network::Network> {
+        self.shared.running().await.ok()?.network.clone()
+    }
+
     /// Where it listens, with concrete ports.
     pub fn addresses(&self) -> Vec<Address> {
         self.shared.addresses()

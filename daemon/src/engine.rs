@@ -58,7 +58,7 @@ pub(crate) struct Engine {
     gauges: Arc<Mutex<Gauges>>,
     /// How the driver's task gets on.
     driving: Progress,
-    network: Option<Network>,
+    pub(crate) network: Option<Network>,
     /// What the other members' clocks said.
     pub(crate) clocks: Clocks,
     pub(crate) storage: Storage,
