@@ -95,7 +95,8 @@ async fn run() -> Result<ExitCode> {
 /// Starts a daemon on two threads of its own, like `chinwagd`. They run until the program ends.
 async fn start(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
-    let config = Config { join: invite.map(JoinBy::Invite), ..config };
+    // With a truncated log, a returning member would receive whole cells, which have no signatures.
+    let config = Config { join: invite.map(JoinBy::Invite), history_max: 256 << 20, ..config };
     let runtime = Box::leak(Box::new(Builder::new_multi_thread().worker_threads(2).enable_all().build()?));
     Ok(runtime.spawn(Daemon::start(config)).await??)
 }
@@ -169,12 +170,11 @@ async fn catch_up(first: Handle, dir: &Path) -> Result<Figures> {
     }
     let (begun, cpu) = (Instant::now(), cost::cpu());
     let returned = start(dir, "absent", None).await?;
-    // Entries are requested in order.
-    await_key(&returned, WRITES).await?;
-    let (took, cpu) = (begun.elapsed(), cost::cpu() - cpu);
-    for n in (1..WRITES).rev().step_by(100) {
-        ensure!(returned.get(&format!("bench/{n}").parse()?).await?.is_some(), "write {n} is missing");
+    // Entries may arrive in any order. Each chunk of them has several of these keys.
+    for n in (1..=WRITES).rev().step_by(100) {
+        await_key(&returned, n).await?;
     }
+    let (took, cpu) = (begun.elapsed(), cost::cpu() - cpu);
     Ok(vec![("took_s".into(), took.as_secs_f64()), ("work_of_both_s".into(), cpu.as_secs_f64())])
 }
 
