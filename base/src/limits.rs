@@ -67,6 +67,11 @@ pub const QUICK_LIVES_MAX: usize = 16_384;
 /// Size of a row in the store. The largest is a promise whose clock has [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each
 /// on disk, while the compact form on the wire fits a bulk frame.
 pub const ROW_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Size of the store's journal: some thousand small writes, which move into the database within milliseconds.
+pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;
+/// Size of one commit in the journal. A larger one goes to the database directly: writing it twice would cost more than
+/// the second fsync.
+pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
 /// Removed dots stored because the removed writes haven't arrived. An entry that would exceed the limit waits until
 /// they have. Larger than the largest entry, so that a single entry always fits.
 pub const DOOMED_DOTS_MAX: usize = 65_536;

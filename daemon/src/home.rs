@@ -6,6 +6,7 @@
 //! | `root.key` | the overlay's root secret, if the founding node keeps it | 0600 |
 //! | `overlay.toml` | the overlay's name and id, and this node's grant | 0600 |
 //! | `store.redb` | replicated state, address book, invites | 0600 |
+//! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
 //! | `door.redb` | blobs received through the open door | 0600 |
@@ -20,6 +21,7 @@
 //! `history` alone is written in place and never synced: it has checksums, and the daemon does without it.
 
 use crate::lock;
+use crate::storage::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::codec;
 use chinwag_base::{Grant, Keypair, Name, OverlayId, OverlayName, Role, RootCode};
@@ -240,14 +242,14 @@ impl Home {
         self.dir.join("store.redb")
     }
 
-    /// Writes this node's papers and renames the store's file, so that the next engine starts with an empty store. An engine
+    /// Writes this node's papers and renames the store's files, so that the next engine starts with an empty store. An engine
     /// that has the store open isn't disturbed. The previous renamed file is replaced.
     ///
     /// # Errors
     /// If a file can't be written or renamed. The store keeps its name then, and there are no papers.
     pub(crate) fn keep_without_store(&self, papers: &Papers) -> Result<(), Failure> {
         self.keep(papers)?;
-        self.rename(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
+        self.rename_store(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
             self.remove_papers()?;
             Err(failure)
         })
@@ -260,7 +262,19 @@ impl Home {
     /// If a file can't be removed or renamed.
     pub(crate) fn restore_store(&self) -> Result<(), Failure> {
         self.remove_papers()?;
-        self.rename(&self.store_aside_path(), &self.store_path())
+        self.rename_store(&self.store_aside_path(), &self.store_path())
+    }
+
+    /// Renames a store and its journal. On error both keep their names.
+    fn rename_store(&self, from: &Path, to: &Path) -> Result<(), Failure> {
+        self.rename(from, to)?;
+        if !journal_path(from).exists() {
+            return Ok(());
+        }
+        self.rename(&journal_path(from), &journal_path(to)).or_else(|failure| {
+            self.rename(to, from)?;
+            Err(failure)
+        })
     }
 
     fn store_aside_path(&self) -> PathBuf {
@@ -554,6 +568,8 @@ mod tests {
         assert_eq!(home.papers(), Ok(None), "there is no store to rename");
 
         fs::write(home.store_path(), "keys").unwrap();
+        let journal = journal_path(&home.store_path());
+        fs::write(&journal, "latest keys").unwrap();
         // A directory in the way of the temporary file stands for a full disk.
         let in_the_way = dir.path().join("overlay.toml.new");
         fs::create_dir(&in_the_way).unwrap();
@@ -564,7 +580,9 @@ mod tests {
         home.keep_without_store(&papers).unwrap();
         assert!(!home.store_path().exists() && home.papers() == Ok(Some(papers)));
         fs::write(home.store_path(), "the overlay's").unwrap();
+        fs::write(&journal, "the overlay's").unwrap();
         home.restore_store().unwrap();
+        assert_eq!(fs::read_to_string(&journal).unwrap(), "latest keys");
         assert_eq!(home.papers(), Ok(None));
         assert_eq!(fs::read_to_string(home.store_path()).unwrap(), "keys");
     }

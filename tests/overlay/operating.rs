@@ -159,7 +159,7 @@ async fn damage_is_found_with_a_daemon_and_without_one() {
     assert_eq!(again, sound, "a look changes nothing");
 
     // One bit of a value that only the log has.
-    let store = alpha.data.join("store.redb");
+    let store = alpha.data.join("store.journal");
     let mut bytes = std::fs::read(&store).unwrap();
     let places: Vec<usize> =
         (0..bytes.len() - 16).filter(|at| bytes[*at..].starts_with(b"value number 17")).collect();

@@ -10,6 +10,10 @@ async fn home(ground: &Ground) -> std::path::PathBuf {
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
+    // Stopping moves the rows from the journal into the database, which these tests damage.
+    alpha.terminate();
+    alpha.ended().await;
+    alpha.start_again().await;
     alpha.kill_9();
     alpha.data.join("store.redb")
 }

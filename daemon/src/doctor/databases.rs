@@ -14,6 +14,7 @@ struct Database {
     file: &'static str,
     holds: &'static str,
     /// What it may hold, where every daemon has it. The open door's is rarely there, and watches its own small room.
+    /// The journal has a fixed size.
     room: Option<Room>,
 }
 
@@ -24,7 +25,7 @@ struct Room {
     less: &'static str,
 }
 
-const ALL: [Database; 3] = [
+const ALL: [Database; 4] = [
     Database {
         check: "store",
         file: "store.redb",
@@ -35,6 +36,7 @@ const ALL: [Database; 3] = [
             less: "store large values in the DHT instead: chinwag dht add FILE",
         }),
     },
+    Database { check: "journal", file: "store.journal", holds: "the latest writes", room: None },
     Database {
         check: "records",
         file: "records.redb",
@@ -111,7 +113,7 @@ mod tests {
             assert_eq!(finding.tries, [format!("chmod 600 {}", path.display())]);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         }
-        assert_eq!(verdicts(), [Verdict::Good; 3]);
+        assert_eq!(verdicts(), [Verdict::Good; 4]);
     }
 
     #[test]

@@ -9,13 +9,13 @@ use super::invites::OpenInvite;
 use super::rows::Row as _;
 use super::state::{read_copy, read_head, scan_log};
 use super::{CELLS, CHECKPOINT, FORMAT, FORMAT_OLDEST, INVITES, MEMBERS, QUARANTINE, ROLL, ROWS};
-use super::{guarded, open_database};
+use super::{guarded, journal, open_database};
 use chinwag_api::{CheckedStore, Failure};
 use chinwag_base::{Key, Notice, ReplicaId};
 use chinwag_crdt::{Audit, Replica, Stock};
 use chinwag_gossip::Recovered;
 use chinwag_membership::Record;
-use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,9 +23,10 @@ use std::sync::Arc;
 /// The store as of one commit.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
-    pub(super) txn: ReadTransaction,
+    txn: ReadTransaction,
+    journal: Box<journal::Content>,
     /// The writer closes no database that somebody reads.
-    pub(super) lease: Arc<()>,
+    lease: Arc<()>,
 }
 
 /// What was found in a store.
@@ -43,15 +44,21 @@ pub(crate) struct Examined {
 }
 
 impl Snapshot {
+    /// The store at `path` as it is now. No commit may run during this call.
+    pub(super) fn take(db: &Database, path: &Path, lease: Arc<()>) -> Result<Self, redb::Error> {
+        let txn = db.begin_read()?;
+        Ok(Snapshot { journal: Box::new(journal::Content::read(path, &txn)?), txn, lease })
+    }
+
     /// Reads all of it, which takes as long as a start does, and as much memory.
     ///
     /// # Errors
     /// If the disk does not give it, or both copies of what stands beside the cells are damaged.
     pub(crate) fn examine(self, path: &Path) -> Result<Examined, Failure> {
-        let Snapshot { txn, lease } = self;
+        let Snapshot { txn, journal, lease } = self;
         guarded(path, || {
             let mut examined = Examined::default();
-            let recovered = read(&txn, &mut examined)?;
+            let recovered = read(&txn, &journal, &mut examined)?;
             // The disk is not needed any more.
             drop((txn, lease));
             live_again(&mut examined, recovered);
@@ -72,11 +79,14 @@ pub(crate) fn examine(path: &Path) -> Result<Option<Examined>, Failure> {
     if is_new {
         return Ok(None);
     }
-    let txn = guarded(path, || Ok(db.begin_read()?))?;
-    Snapshot { txn, lease: Arc::new(()) }.examine(path).map(Some)
+    guarded(path, || Ok(Snapshot::take(&db, path, Arc::new(()))?))?.examine(path).map(Some)
 }
 
-fn read(txn: &ReadTransaction, examined: &mut Examined) -> Result<Recovered, ReadError> {
+fn read(
+    txn: &ReadTransaction,
+    journal: &journal::Content,
+    examined: &mut Examined,
+) -> Result<Recovered, ReadError> {
     let Examined { counts, bad, .. } = examined;
     let mut recovered = Recovered::default();
     if let Some(pieces) = table(txn, CHECKPOINT)? {
@@ -95,7 +105,7 @@ fn read(txn: &ReadTransaction, examined: &mut Examined) -> Result<Recovered, Rea
         recovered.checkpoint.cells = scanned.cells;
     }
     if let Some(log) = table(txn, ROWS)? {
-        let (scanned, bad_rows) = scan_log(&log)?;
+        let (scanned, bad_rows) = scan_log(&log, journal)?;
         recovered.rows = scanned;
         counts.log_rows = recovered.rows.len() as u64;
         bad.extend(

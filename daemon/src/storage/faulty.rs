@@ -24,6 +24,10 @@ pub(crate) struct Faults {
     pub(crate) reads: AtomicUsize,
     /// Writes find no room.
     pub(crate) is_full: AtomicBool,
+    /// An fsync finds no room.
+    pub(crate) is_full_at_sync: AtomicBool,
+    /// Number of fsyncs.
+    pub(crate) syncs: AtomicUsize,
     /// A write panics, as redb does when pages contradict each other.
     pub(crate) panics: AtomicBool,
     /// Writes do not return while a test holds this.
@@ -34,7 +38,7 @@ pub(crate) struct Faults {
 
 #[derive(Debug)]
 struct FaultyFile {
-    file: FileBackend,
+    file: Box<dyn StorageBackend>,
     faults: Arc<Faults>,
 }
 
@@ -44,13 +48,18 @@ impl Faults {
         self.opened.fetch_add(1, SeqCst);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
         let file = FileBackend::new(file.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
-        let backend = FaultyFile { file, faults: self.clone() };
+        let backend = self.wrap(Box::new(file));
         // Without a cache, so that every read comes to the disk.
         redb::Builder::new()
             .set_cache_size(0)
             .create_with_backend(backend)
             .map(Into::into)
             .map_err(|e| e.to_string())
+    }
+
+    /// The same file with these faults.
+    pub(super) fn wrap(self: &Arc<Self>, file: Box<dyn StorageBackend>) -> impl StorageBackend + use<> {
+        FaultyFile { file, faults: self.clone() }
     }
 
     /// How many of the failing reads are still to come.
@@ -84,6 +93,10 @@ impl StorageBackend for FaultyFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.faults.syncs.fetch_add(1, SeqCst);
+        if self.faults.is_full_at_sync.load(SeqCst) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         self.file.sync_data()
     }
 

@@ -1,8 +1,8 @@
-//! The disk: one redb database, one writer thread, group commit.
+//! The disk: one redb database with a journal, one writer thread, group commit.
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | `format`: version of all of this; `generation`: the last one opened; `generation sum`: its CRC-32 |
+//! | `meta` | name | `format`: version of all of this; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`: its id |
 //! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`](chinwag_crdt::Row) of the log |
 //! | `cells` | key, 0, 1, 2 … | both again, and some parts of the key's cell |
 //! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `state` |
@@ -17,6 +17,8 @@
 //! explicit gap in the clock, and a lost cell is known by its key: peers fill the one and repair the other.
 //! [`MemoryStore`](chinwag_gossip::MemoryStore) says in a few lines what this must do.
 //!
+//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
+//!
 //! What a batch takes away on a peer's word is saved first, in a file beside the database: see `replaced`.
 //!
 //! A commit that fails is one of two things. If it failed for want of room, and the database can be opened again and
@@ -30,6 +32,7 @@ mod examine;
 #[cfg(test)]
 pub(crate) mod faulty;
 mod invites;
+mod journal;
 mod meter;
 pub(crate) mod replaced;
 pub(crate) mod rows;
@@ -39,6 +42,7 @@ mod writer;
 pub(crate) use compact::Compacted;
 pub(crate) use examine::{Examined, Snapshot, examine};
 pub(crate) use invites::{Offer, OpenInvite, Redeemed, Shown};
+pub(crate) use journal::path_of as journal_path;
 pub(crate) use meter::Meter;
 pub(crate) use writer::{Storage, Stored};
 
@@ -47,8 +51,9 @@ use chinwag_base::{Generation, Notice, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
 use chinwag_gossip::Recovered;
 use chinwag_membership::Record;
-use database::{META, ReadError, SafeDatabase, guarded, open_database};
-use redb::{ReadableTable, TableDefinition, WriteTransaction};
+use database::{META, ReadError, SafeDatabase, guarded, open_database, unreadable};
+use journal::Journal;
+use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rows::Row;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -68,8 +73,8 @@ const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
 /// The version of the tables above. Since 3 there are flags, fields and leases in the rows, and since 4 signed bundles of entries,
-/// which an earlier build would take for damage.
-const FORMAT: u64 = 4;
+/// which an earlier build would take for damage. Since 5 there is a journal, which an earlier build would ignore.
+const FORMAT: u64 = 5;
 /// The oldest version that is brought up to it.
 const FORMAT_OLDEST: u64 = 1;
 /// redb's own choice: everything is read once, at the start.
@@ -101,10 +106,11 @@ pub(crate) struct BadRow {
     pub(crate) why: String,
 }
 
-/// The database.
+/// The database and its journal.
 #[derive(Debug)]
 pub(crate) struct Store {
     db: SafeDatabase,
+    journal: Journal,
     path: PathBuf,
 }
 
@@ -114,8 +120,10 @@ pub(crate) struct Store {
 /// If it cannot be read or written, is corrupt, or has a newer format. The file is left as it is.
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let ids = guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
+    let journal = Journal::open(path, &ids).map_err(|e| unreadable(&journal_path(path), &e.to_string()))?;
     let mut opened = Opened {
-        store: Store { db, path: path.to_owned() },
+        store: Store { db, journal, path: path.to_owned() },
         generation: Generation::default(),
         state: Recovered::default(),
         members: Vec::new(),
@@ -133,9 +141,10 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
     guarded(path, || {
+        let journal = journal::Content::read(path, &db.begin_read()?)?;
         // What it would become, and then not: this is a look.
         let txn = db.begin_write()?;
-        let state = state_of(&txn, &mut Vec::new())?;
+        let state = state_of(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
         let mut replica = Replica::new(ReplicaId::ZERO);
         replica.recover_checkpoint(state.checkpoint);
@@ -147,12 +156,16 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
 }
 
 /// The state in a store of this format or an older one.
-fn state_of(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<Recovered, ReadError> {
+fn state_of(
+    txn: &WriteTransaction,
+    journal: &journal::Content,
+    bad_rows: &mut Vec<BadRow>,
+) -> Result<Recovered, ReadError> {
     let format = txn.open_table(META)?.get("format")?.map(|v| v.value());
     if format == Some(FORMAT_OLDEST) {
         state::migrate_from_1(txn, bad_rows)?;
     }
-    state::read(txn, bad_rows)
+    state::read(txn, journal, bad_rows)
 }
 
 /// The last generation opened; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep
@@ -173,7 +186,8 @@ impl Opened {
     fn begin(&mut self, now: WallTime, entropy: u32) -> Result<(), ReadError> {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
-        self.state = state_of(&txn, &mut self.bad_rows)?;
+        let journal = &mut self.store.journal;
+        self.state = state_of(&txn, journal.content(), &mut self.bad_rows)?;
         {
             let mut meta = txn.open_table(META)?;
             meta.insert("format", FORMAT)?;
@@ -205,7 +219,12 @@ impl Opened {
             }
             txn.open_table(INVITES)?;
         }
-        txn.commit()?;
+        // Intact rows stay in the journal, so that a start on a full disk needs no room for them.
+        if journal.content().rows().is_empty() || !journal.content().bad().is_empty() {
+            journal.drain(txn, 0)?;
+        } else {
+            txn.commit()?;
+        }
         Ok(())
     }
 }

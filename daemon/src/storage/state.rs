@@ -7,11 +7,11 @@
 use super::cells::{BadPiece, Pieces, Scanned, scan};
 use super::database::ReadError;
 use super::rows::{Row as _, to_row};
-use super::{BadRow, CELLS, CHECKPOINT, LOG_OF_FORMAT_1, QUARANTINE, ROWS};
+use super::{BadRow, CELLS, CHECKPOINT, LOG_OF_FORMAT_1, QUARANTINE, ROWS, journal};
 use chinwag_base::{Digest, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Entry, Row, Session, Stock};
 use chinwag_gossip::Recovered;
-use redb::{ReadTransaction, ReadableTable, WriteTransaction};
+use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -40,9 +40,12 @@ const DAMAGED: &str = "damaged";
 const DIGEST: &str = "digest";
 
 /// Appends rows to the log.
-pub(super) fn append(txn: &WriteTransaction, first: u64, rows: &[Row]) -> Result<(), redb::Error> {
+pub(super) fn append<'a>(
+    txn: &WriteTransaction,
+    rows: impl Iterator<Item = (u64, &'a Row)>,
+) -> Result<(), redb::Error> {
     let mut table = txn.open_table(ROWS)?;
-    for (position, row) in (first..).zip(rows) {
+    for (position, row) in rows {
         table.insert(position, to_row(&(position, row)).as_slice())?;
     }
     Ok(())
@@ -124,24 +127,12 @@ fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -
     pieces
 }
 
-/// Whether the log has this row, or the checkpoint is the one of this position.
-pub(super) fn holds(
-    txn: &ReadTransaction,
-    row: Option<u64>,
-    checkpoint: Option<u64>,
-) -> Result<bool, redb::Error> {
-    if let Some(row) = row
-        && txn.open_table(ROWS)?.get(row)?.is_some()
-    {
-        return Ok(true);
-    }
-    let Some(position) = checkpoint else { return Ok(false) };
-    let head = txn.open_table(CHECKPOINT)?.get((HEAD, 0))?.map(|row| Head::from_row(row.value()));
-    Ok(matches!(head, Some(Ok(head)) if head.position == position))
-}
-
 /// Reads the state. Damaged rows of the log and damaged cells are moved to the quarantine.
-pub(super) fn read(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<Recovered, ReadError> {
+pub(super) fn read(
+    txn: &WriteTransaction,
+    journal: &journal::Content,
+    bad_rows: &mut Vec<BadRow>,
+) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
     let known = head.damaged.len();
     let cells = read_cells(txn, &mut head.damaged, bad_rows)?;
@@ -151,7 +142,7 @@ pub(super) fn read(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result
         // In the transaction that takes the damaged rows away: nobody would know of them any more.
         write(txn, &head, 0)?;
     }
-    let rows = read_log(txn, bad_rows)?;
+    let rows = read_log(txn, journal, bad_rows)?;
     Ok(Recovered { checkpoint: head.with(cells), rows })
 }
 
@@ -228,13 +219,17 @@ fn read_cells(
 pub(super) const OUT_OF_PLACE: &str = "the row stands in another one's place";
 
 /// A row of the log that is not believed: its position, the row, and why.
-type BadLogRow = (u64, Vec<u8>, String);
-type Log = Vec<(u64, Row)>;
+pub(super) type BadLogRow = (u64, Vec<u8>, String);
+pub(super) type Log = Vec<(u64, Row)>;
 
-fn read_log(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<Log, ReadError> {
+fn read_log(
+    txn: &WriteTransaction,
+    journal: &journal::Content,
+    bad_rows: &mut Vec<BadRow>,
+) -> Result<Log, ReadError> {
     let mut quarantine = txn.open_table(QUARANTINE)?;
     let mut table = txn.open_table(ROWS)?;
-    let (rows, bad) = scan_log(&table)?;
+    let (rows, bad) = scan_log(&table, journal)?;
     for (position, bytes, why) in bad {
         quarantine
             .insert([b"log".as_slice(), &position.to_be_bytes()].concat().as_slice(), bytes.as_slice())?;
@@ -247,6 +242,7 @@ fn read_log(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<Log, R
 /// Every row of the log, in place of damaged ones [`Row::Lost`]; and the damaged ones.
 pub(super) fn scan_log(
     table: &impl ReadableTable<u64, &'static [u8]>,
+    journal: &journal::Content,
 ) -> Result<(Log, Vec<BadLogRow>), redb::Error> {
     let (mut rows, mut bad) = (Vec::new(), Vec::new());
     for row in table.iter()? {
@@ -264,6 +260,8 @@ pub(super) fn scan_log(
             }
         }
     }
+    rows.extend_from_slice(journal.rows());
+    bad.extend_from_slice(journal.bad());
     Ok((rows, bad))
 }
 

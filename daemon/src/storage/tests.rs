@@ -14,34 +14,34 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
+pub(super) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 /// A directory that lasts as long as the test, and a store's path in it.
-fn place() -> (tempfile::TempDir, PathBuf) {
+pub(super) fn place() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store.redb");
     (dir, path)
 }
 
-fn start(store: Store) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<Stored>) {
+pub(super) fn start(store: Store) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<Stored>) {
     let (report, stored) = mpsc::unbounded_channel();
     let (storage, thread) = Storage::start(store, report).unwrap();
     (storage, thread, stored)
 }
 
 /// A store on a disk that fails when it is told to.
-fn faulty_store(path: &Path, faults: &Arc<Faults>) -> Store {
+pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> Store {
     let mut store = open(path, NOW, 2).unwrap().store;
     store.db.close();
     store.db = faults.open(path).unwrap();
-    store
+    Store { journal: store.journal.with_faults(faults), ..store }
 }
 
 fn node(n: u8) -> NodeId {
     Keypair::from_secret([n; 32]).id()
 }
 
-fn entries(count: u64) -> Vec<Arc<Entry>> {
+pub(super) fn entries(count: u64) -> Vec<Arc<Entry>> {
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
     for i in 0..count {
         let op =
@@ -52,14 +52,14 @@ fn entries(count: u64) -> Vec<Arc<Entry>> {
 }
 
 /// Each entry in a bundle of its own.
-fn rows(entries: &[Arc<Entry>]) -> Vec<LogRow> {
+pub(super) fn rows(entries: &[Arc<Entry>]) -> Vec<LogRow> {
     let signer = Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]));
     let bundles = entries.iter().flat_map(|entry| signer.sign(std::slice::from_ref(entry)));
     bundles.map(LogRow::Bundle).collect()
 }
 
 /// The entries in a log.
-fn logged(opened: &Opened) -> Vec<Arc<Entry>> {
+pub(super) fn logged(opened: &Opened) -> Vec<Arc<Entry>> {
     let entries = |row: &(u64, LogRow)| match &row.1 {
         LogRow::Write(entry) => vec![entry.clone()],
         LogRow::Bundle(bundle) => bundle.entries().to_vec(),
@@ -68,7 +68,7 @@ fn logged(opened: &Opened) -> Vec<Arc<Entry>> {
     opened.state.rows.iter().flat_map(entries).collect()
 }
 
-async fn commit(store: Store, batches: Vec<Vec<Arc<Entry>>>) {
+pub(super) async fn commit(store: Store, batches: Vec<Vec<Arc<Entry>>>) {
     commit_from(1, store, batches).await;
 }
 
@@ -193,7 +193,8 @@ async fn a_write_that_meets_pages_that_contradict_each_other_ends_the_process_wi
     let store = faulty_store(&path, &faults);
     let (storage, thread, mut stored) = start(store);
     faults.panics.store(true, std::sync::atomic::Ordering::SeqCst);
-    storage.commit(BatchId(1), 1, rows(&entries(3)), Vec::new());
+    // Too large for the journal.
+    storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(Stored::Broken(why)) = stored.recv().await else { panic!("it is told") };
     assert!(why.contains("contradict"), "{why}");
     thread.join().expect("the thread has not panicked");
@@ -233,7 +234,7 @@ async fn an_invite_is_redeemed_once_but_repeated_for_the_same_key() {
 }
 
 /// A replica with all that a checkpoint may have: every kind of part, a cell that needs many pieces, floors, notes, a session.
-fn rich() -> Replica {
+pub(super) fn rich() -> Replica {
     let me = |n| ReplicaId { node: node(n), generation: Generation::new(7) };
     let (mut one, mut other) = (Replica::new(me(1)), Replica::new(me(2)));
     let value = |text: &str| text.as_bytes().to_vec().try_into().unwrap();
@@ -627,6 +628,7 @@ async fn a_compaction_without_room_loses_nothing_and_the_store_goes_on() {
     storage.compact(0, reply);
     let why = answer.await.unwrap().unwrap_err();
     assert!(why.contains("no storage space") || why.contains("space"), "{why}");
+    faults.is_full.store(false, std::sync::atomic::Ordering::SeqCst);
     let position = rich().position();
     storage.commit(BatchId(7), position + 1, rows(&entries(3)), Vec::new());
     assert!(matches!(stored.recv().await, Some(Stored::Persisted(BatchId(7)))));

@@ -1,12 +1,12 @@
-//! The writer thread: takes everything that waits, commits it as one transaction, and tells everyone.
+//! The writer thread: takes everything that waits, commits it atomically, and reports the result.
 
 use super::database::{META, is_for_want_of_room, open_database};
 use super::invites::{self, OpenInvite, Redeemed, Shown};
 use super::replaced::Saved;
 use super::rows::Row as _;
 use super::{
-    CACHE_BYTES, Compacted, FORMAT, FORMAT_OLDEST, INVITES, MEMBERS, Meter, ROLL, Snapshot, Store, replaced,
-    state,
+    CACHE_BYTES, Compacted, FORMAT, FORMAT_OLDEST, INVITES, MEMBERS, Meter, ROLL, Snapshot, Store, journal,
+    replaced, state,
 };
 use crate::clock;
 use crate::health::Progress;
@@ -127,6 +127,17 @@ enum Job {
         redeemed: Redeemed,
         reply: oneshot::Sender<Result<Redeemed, String>>,
     },
+}
+
+impl Job {
+    /// If a transaction with this job drains the journal: the position after which its rows are still needed.
+    fn drains_after(&self) -> Option<u64> {
+        match self {
+            Job::Checkpoint { checkpoint, cut } => Some(checkpoint.position.min(*cut)),
+            Job::Commit { .. } | Job::Close => Some(0),
+            _ => None,
+        }
+    }
 }
 
 impl Storage {
@@ -292,7 +303,7 @@ impl Writer {
                     self.progress.end();
                     continue;
                 }
-                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Disconnected) => Job::Close,
             };
             let mut jobs = vec![first];
             while jobs.len() < COMMIT_ENTRIES_MAX
@@ -360,34 +371,16 @@ impl Writer {
         invites::knows(&self.store.db.begin_read()?, shown)
     }
 
-    /// One transaction for all `jobs`. An error means that the disk cannot be trusted any more.
-    ///
-    /// A commit that failed for want of room, and whose first row is not there when the database is opened again, is
-    /// known not to have happened. After any other failure, a failed fsync above all, what can be read back proves
-    /// nothing about what a power cut would leave.
+    /// Does all `jobs` and answers them. An error means that the disk cannot be trusted any more.
     fn write(&mut self, jobs: Vec<Job>, saved: Vec<Saved>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
         let begun = Instant::now();
-        let result = if jobs.is_empty() { Ok(()) } else { self.transaction(&mut jobs) };
-        let result = match result {
-            Ok(()) => {
-                self.measure(&jobs, begun.elapsed());
-                Ok(())
-            }
-            Err(error) => {
-                let why = error.to_string();
-                if !is_for_want_of_room(&error) {
-                    return Err(why);
-                }
-                self.reopen(&why)?;
-                if self.holds(&jobs).map_err(|e| format!("{why}; then {e}"))? {
-                    return Err(why);
-                }
-                saved.into_iter().rev().for_each(Saved::undo);
-                Err(why)
-            }
-        };
+        let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
+        match result {
+            Ok(()) => self.measure(&jobs, begun.elapsed()),
+            Err(_) => saved.into_iter().rev().for_each(Saved::undo),
+        }
         for job in jobs {
             let result = result.clone();
             let told = match job {
@@ -437,12 +430,35 @@ impl Writer {
         }
     }
 
-    fn transaction(&self, jobs: &mut [Job]) -> Result<(), redb::Error> {
+    /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
+    /// says why that certainly didn't happen.
+    ///
+    /// That is certain only if a transaction failed for want of room, and the reopened database still has the journal's id,
+    /// which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync above all, what
+    /// can be read back proves nothing about what a power cut would leave.
+    fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
+        if let [Job::Commit { first, rows, .. }] = jobs
+            && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
+        {
+            return Ok(Ok(()));
+        }
+        let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
+        let why = error.to_string();
+        if !is_for_want_of_room(&error) {
+            return Err(why);
+        }
+        self.reopen(&why)?;
+        let ids = || journal::ids(&self.store.db.begin_read()?);
+        let ids = ids().map_err(|e| format!("{why}; then {e}"))?;
+        if self.store.journal.has_id(&ids) { Ok(Err(why)) } else { Err(why) }
+    }
+
+    fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
-        for job in jobs {
+        for job in &mut *jobs {
             match job {
-                Job::Commit { first, rows, .. } => state::append(&txn, *first, rows)?,
+                Job::Commit { first, rows, .. } => state::append(&txn, (*first..).zip(&*rows))?,
                 Job::Checkpoint { checkpoint, cut } => state::write(&txn, checkpoint, *cut)?,
                 Job::Book(_) => {
                     let mut members = txn.open_table(MEMBERS)?;
@@ -467,7 +483,10 @@ impl Writer {
                 Job::Close | Job::Snapshot | Job::Compact { .. } => {}
             }
         }
-        Ok(txn.commit()?)
+        match jobs.iter().filter_map(Job::drains_after).max() {
+            Some(cut) => self.store.journal.drain(txn, cut),
+            None => Ok(txn.commit()?),
+        }
     }
 
     /// redb refuses everything after an I/O error until the file is opened again, which also shows what it holds.
@@ -482,8 +501,7 @@ impl Writer {
     }
 
     fn show(&self) -> Result<Snapshot, String> {
-        let txn = self.store.db.begin_read().map_err(|e| e.to_string())?;
-        Ok(Snapshot { txn, lease: self.lease.clone() })
+        Snapshot::take(&self.store.db, &self.store.path, self.lease.clone()).map_err(|e| e.to_string())
     }
 
     /// A file is locked as long as anybody reads it. To read all of it takes seconds at most.
@@ -491,19 +509,6 @@ impl Writer {
         while Arc::strong_count(&self.lease) > 1 {
             std::thread::sleep(READERS_EVERY);
         }
-    }
-
-    /// Whether the store has the first row of these jobs, or their checkpoint.
-    fn holds(&self, jobs: &[Job]) -> Result<bool, redb::Error> {
-        let row = jobs.iter().find_map(|job| match job {
-            Job::Commit { first, .. } => Some(*first),
-            _ => None,
-        });
-        let checkpoint = jobs.iter().find_map(|job| match job {
-            Job::Checkpoint { checkpoint, .. } => Some(checkpoint.position),
-            _ => None,
-        });
-        state::holds(&self.store.db.begin_read()?, row, checkpoint)
     }
 }
 

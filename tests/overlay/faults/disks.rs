@@ -122,6 +122,12 @@ async fn flipped_bytes_in_one_store_cost_the_overlay_nothing() {
                 bytes[at] ^= 1 << luck.below(8);
             }
             std::fs::write(&store, bytes).unwrap();
+            // And one bit in the used part of the journal.
+            let journal = data.join("store.journal");
+            let mut bytes = std::fs::read(&journal).unwrap();
+            let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+            bytes[luck.below(used as u64) as usize] ^= 1 << luck.below(8);
+            std::fs::write(&journal, bytes).unwrap();
             // The other members continue.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
             if gamma.try_start_again().await.is_err() {
