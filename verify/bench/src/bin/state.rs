@@ -9,7 +9,7 @@ use chinwag_bench::machine::Machine;
 use chinwag_bench::report;
 use chinwag_bench::scratch::Store;
 use chinwag_bench::state::figures::Sheet;
-use chinwag_bench::state::{churn, delta, idle, join, merge, open, reconcile, rounds, spread, writes};
+use chinwag_bench::state::{churn, delta, idle, join, large, merge, open, reconcile, rounds, spread, writes};
 use clap::{Args, Parser, Subcommand};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
@@ -162,6 +162,17 @@ enum What {
         #[command(flatten)]
         common: Common,
     },
+    /// How long reading, writing and deleting the largest maps and sets delays another client
+    Large {
+        /// Number of runs
+        #[arg(long, value_name = "N", default_value_t = 21, value_parser = number(1, 1_000))]
+        runs: usize,
+        #[command(flatten)]
+        place: Place,
+        /// Print one JSON object
+        #[arg(long)]
+        json: bool,
+    },
     /// Keys are created and deleted constantly on a single daemon: memory and disk use over time
     Churn {
         /// Number of keys created
@@ -299,6 +310,9 @@ fn measure(what: What) -> Result<(&'static str, Sheet, bool)> {
             let (Place { store, dir, bin_dir }, others) = (place, !common.alone);
             let options = open::Options { keys, value_bytes, runs, store, dir, bin_dir, others };
             ("open", open::run(&options)?, common.json)
+        }
+        What::Large { runs, place: Place { store, dir, bin_dir }, json } => {
+            ("large", large::run(&large::Options { runs, store, dir, bin_dir })?, json)
         }
         What::Churn { keys, live, value_bytes, place, json } => {
             let Place { store, dir, bin_dir } = place;

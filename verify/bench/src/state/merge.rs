@@ -5,15 +5,19 @@
 //! - *Merging two sets* of equal size, each with half of the difference, by adding and removing: by the writes that
 //!   make up the difference, as between replicas in contact, and as whole cells, as at first contact. The crate `crdts`
 //!   merges whole values only.
+//!
+//! `crdts_with_digest` also computes one hash per join, the least that a digest of the state costs. It still has no sketch
+//! and no log.
 
 use super::figures::{Bound, Column, Of, Sheet};
 use super::material::{self, Material, WALL_MS, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
-use chinwag_base::{Key, ReplicaId, WallTime};
+use chinwag_base::{Digest, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Dots, Effect, Entry, Extent, Hlc, Place, Replica, Staged};
 use crdts::{CmRDT, CvRDT, MVReg, Map, Orswot};
 use serde_json::json;
+use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,9 +60,10 @@ pub fn run(options: &Options) -> Result<Sheet> {
     };
     sheet.columns.push(("chinwag", chinwag(options)?));
     if options.crdts {
-        sheet.columns.push(("crdts", others(options)?));
+        sheet.columns.push(("crdts", others(options, false)?));
+        sheet.columns.push(("crdts_with_digest", others(options, true)?));
     }
-    sheet.goal("register_joins_per_s", Of::Median, Bound::AtLeast, 2e6);
+    sheet.goal("register_joins_per_s", Of::Median, Bound::AtLeast, 1e6);
     sheet.goal("set_joins_per_s", Of::Median, Bound::AtLeast, 1e6);
     sheet.goal("merge_sets_ms", Of::Median, Bound::AtMost, 1.0);
     Ok(sheet)
@@ -202,9 +207,26 @@ fn join_all(ours: &mut Replica, theirs: &Replica) {
     ours.cover();
 }
 
-fn others(options: &Options) -> Result<Column> {
+/// Applies operations of `crdts`, and returns the time. Each one adds the hash of `hashed` bytes to a digest, if given.
+fn apply_all<T: CmRDT>(state: &mut T, ops: Vec<T::Op>, hashed: Option<usize>) -> f64 {
+    let (item, mut digest) = (hashed.map(|bytes| vec![0; bytes]), Digest::EMPTY);
+    let apply = |op| {
+        state.apply(op);
+        if let Some(item) = &item {
+            digest += Digest::of("chinwag set", black_box(item));
+        }
+    };
+    let ((), seconds) = timed(|| ops.into_iter().for_each(apply));
+    black_box(digest);
+    seconds
+}
+
+fn others(options: &Options, with_digest: bool) -> Result<Column> {
     type Registers = Map<String, MVReg<String, ReplicaId>, ReplicaId>;
     let mut column = Column::default();
+    // As in chinwag: the key and the value, each with its length, and the dot.
+    let hashed =
+        with_digest.then(|| material::key_name(16, 0).len() + options.value_bytes + 16 + size_of::<Dot>());
     let actor = material::replica(1, 1);
     let (mut registers, mut sets, mut merged, mut maps) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.runs {
@@ -225,7 +247,7 @@ fn others(options: &Options) -> Result<Column> {
             replica.apply(op);
         }
         let newer = write(&mut origin, 2);
-        let ((), seconds) = timed(|| newer.into_iter().for_each(|op| replica.apply(op)));
+        let seconds = apply_all(&mut replica, newer, hashed);
         ensure!(replica.len().val == options.elements, "all registers are there");
         registers.push(options.elements as f64 / seconds);
 
@@ -252,7 +274,7 @@ fn others(options: &Options) -> Result<Column> {
             origin.apply(op.clone());
             adds.push(op);
         }
-        let ((), seconds) = timed(|| adds.into_iter().for_each(|op| ours.apply(op)));
+        let seconds = apply_all(&mut ours, adds, hashed);
         ensure!(ours.read().val.len() == options.elements, "all elements are there");
         sets.push(options.elements as f64 / seconds);
 

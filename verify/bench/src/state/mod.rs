@@ -4,7 +4,7 @@
 //! own server and transport ([`chitchat`]), iroh-gossip through its protocol core ([`iroh`]). All write the same keys
 //! and values ([`material`]). Computing times are processor time of one thread.
 //!
-//! Experiments that involve a disk ([`writes`], [`open`], [`churn`]) use real processes and wall-clock time.
+//! Experiments that involve a disk ([`writes`], [`open`], [`churn`], [`large`]) use real processes and wall-clock time.
 //!
 //! Each experiment is a module with options and a function that fills a [`figures::Sheet`].
 
@@ -15,6 +15,7 @@ pub mod figures;
 pub mod idle;
 pub mod iroh;
 pub mod join;
+pub mod large;
 pub mod material;
 pub mod merge;
 pub mod open;
