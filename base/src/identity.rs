@@ -18,13 +18,12 @@ const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId([u8; 32]);
 
-/// Compares like arrays, but without a call of `memcmp` per step of a search: keys usually differ in their first bytes.
+/// Compares like arrays, but without a call of `memcmp` per step of a search.
 impl Ord for NodeId {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let head =
-            |id: &NodeId| u64::from_be_bytes(*id.0.first_chunk().expect("8 bytes, because an id has 32"));
-        head(self).cmp(&head(other)).then_with(|| self.0.cmp(&other.0))
+        let half = |id: &NodeId, at: usize| u128::from_be_bytes(id.0.as_chunks().0[at]);
+        half(self, 0).cmp(&half(other, 0)).then_with(|| half(self, 1).cmp(&half(other, 1)))
     }
 }
 

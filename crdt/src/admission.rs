@@ -35,10 +35,7 @@ impl Replica {
 
     /// Whether the dot is adjacent to a covered or staged one, and so opens no gap.
     fn touches(&self, dot: Dot) -> bool {
-        let has = |counter: u64| {
-            let dot = Dot::new(dot.replica, counter);
-            self.clock().covers(dot) || self.staging().contains(dot)
-        };
+        let has = |counter: u64| self.is_here(Dot::new(dot.replica, counter));
         dot.counter <= 1 || has(dot.counter - 1) || dot.counter.checked_add(1).is_some_and(has)
     }
 
@@ -93,7 +90,7 @@ impl Replica {
         if remembered + entry.removed.len() <= DOOMED_DOTS_MAX {
             return Ok(());
         }
-        let is_missing = |dot: &Dot| !self.clock().covers(*dot) && !self.staging().contains(*dot);
+        let is_missing = |dot: &Dot| !self.is_here(*dot);
         let count = entry.removed.iter().filter(is_missing).count();
         if count > 0 && remembered + count > DOOMED_DOTS_MAX {
             return Err(Refusal::TooManyDoomed { count });

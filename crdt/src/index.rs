@@ -26,17 +26,17 @@ pub(crate) struct Index {
     renamed: VecDeque<(CellId, Key)>,
     /// The last change, not yet in the sketch: a large set often changes many times in one commit.
     pending: Option<(Key, Digest, Digest)>,
-    /// The ids of new cells, not yet in the sketch: adding many at once is faster.
-    new: Vec<CellId>,
+    /// Added (1) and removed (-1) ids, not yet in the sketch: updating many at once is faster.
+    changed: Vec<(CellId, i64)>,
 }
 
-/// Number of new ids added to the sketch at once.
-const NEW_MAX: usize = 256;
+/// Number of ids from which the sketch is updated without waiting for [`Index::settle`].
+const CHANGED_MAX: usize = 2_048;
 
 impl Default for Index {
     fn default() -> Self {
         let sketch = Sketch::new(SKETCH_KEY, CELL_SYMBOLS_MAX);
-        Index { sketch, renamed: VecDeque::new(), pending: None, new: Vec::new() }
+        Index { sketch, renamed: VecDeque::new(), pending: None, changed: Vec::new() }
     }
 }
 
@@ -66,25 +66,17 @@ impl Index {
         if let Some((key, before, after)) = self.pending.take() {
             self.take_up(key, before, after);
         }
-        self.sketch.insert_all(&self.new);
-        self.new.clear();
+        self.sketch.update(std::mem::take(&mut self.changed));
     }
 
     fn take_up(&mut self, key: Key, before: Digest, after: Digest) {
         if before == after {
             return;
         }
-        match (id_of(before), id_of(after)) {
-            (Some(old), Some(new)) => self.sketch.replace(old, new),
-            (Some(old), None) => self.sketch.remove(old),
-            (None, Some(new)) => {
-                self.new.push(new);
-                if self.new.len() >= NEW_MAX {
-                    self.sketch.insert_all(&self.new);
-                    self.new.clear();
-                }
-            }
-            (None, None) => {}
+        self.changed.extend(id_of(before).map(|id| (id, -1)));
+        self.changed.extend(id_of(after).map(|id| (id, 1)));
+        if self.changed.len() >= CHANGED_MAX {
+            self.sketch.update(std::mem::take(&mut self.changed));
         }
         if let Some(id) = id_of(before) {
             if self.renamed.len() >= RENAMED_CELLS_MAX {
@@ -100,7 +92,7 @@ impl Index {
     }
 
     pub(crate) fn sketch(&self) -> &Sketch {
-        debug_assert!(self.pending.is_none() && self.new.is_empty(), "every change has been taken up");
+        debug_assert!(self.pending.is_none() && self.changed.is_empty(), "every change has been taken up");
         &self.sketch
     }
 

@@ -72,8 +72,10 @@ impl Log {
         self.len += bundle.entries().len();
         let shelf = self.entries.entry(bundle.first().replica).or_default();
         // An author that signs an entry twice, in different bundles, only makes its own entries harder to get.
-        for dot in bundle.dots().filter(|dot| shelf.get(dot.counter).is_none()).collect::<Vec<_>>() {
-            shelf.insert(dot.counter, bundle.clone());
+        for dot in bundle.dots() {
+            if shelf.get(dot.counter).is_none() {
+                shelf.insert(dot.counter, bundle.clone());
+            }
         }
         self.order.push_back((position, bundle));
     }
@@ -200,6 +202,11 @@ impl<T> Shelf<T> {
         // A new entry usually follows all others.
         if self.in_order.back().is_none_or(|(last, _)| *last < counter) {
             return self.late.get(&counter);
+        }
+        // Without gaps, the counter gives the index.
+        let index = counter.wrapping_sub(self.in_order[0].0) as usize;
+        if let Some((_, item)) = self.in_order.get(index).filter(|(at, _)| *at == counter) {
+            return Some(item);
         }
         let at = self.in_order.binary_search_by_key(&counter, |(at, _)| *at);
         at.ok().map(|at| &self.in_order[at].1).or_else(|| self.late.get(&counter))

@@ -254,22 +254,25 @@ impl Replica {
     /// Refused entries stay uncovered, so they will be offered again.
     pub fn stage_remote(&mut self, bundle: impl Into<Arc<Bundle>>, wall: WallTime) -> Staged {
         let bundle = bundle.into();
-        let new: Vec<Arc<Entry>> = self.missing(&bundle).cloned().collect();
-        if new.is_empty() {
-            return Staged::Duplicate;
-        }
         if let Some(session) = &self.session
-            && new.iter().any(|entry| session.clock.covers(entry.dot))
+            && self.missing(&bundle).any(|entry| session.clock.covers(entry.dot))
         {
             return Staged::Promised;
         }
         let before = self.staging.entries().len();
-        for entry in &new {
+        for entry in bundle.entries() {
+            if self.is_here(entry.dot) {
+                continue;
+            }
             if let Err(refusal) = self.admit(entry) {
                 self.staging.truncate(before);
                 return Staged::Refused(refusal);
             }
             self.staging.push(entry.clone());
+        }
+        let new = &self.staging.entries()[before..];
+        if new.is_empty() {
+            return Staged::Duplicate;
         }
         for entry in new {
             self.hlc.observe(entry.hlc, wall);
@@ -280,8 +283,12 @@ impl Replica {
 
     /// The entries of a bundle that are neither applied nor staged.
     pub(crate) fn missing<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = &'a Arc<Entry>> {
-        let is_here = |dot: Dot| self.clock.covers(dot) || self.staging.contains(dot);
-        bundle.entries().iter().filter(move |entry| !is_here(entry.dot))
+        bundle.entries().iter().filter(|entry| !self.is_here(entry.dot))
+    }
+
+    /// Whether the entry with this dot is applied or staged.
+    pub(crate) fn is_here(&self, dot: Dot) -> bool {
+        self.clock.covers(dot) || self.staging.contains(dot)
     }
 
     /// Signs the staged entries of this replica. Returns everything staged, in bundles: one row of the log each.
@@ -303,10 +310,8 @@ impl Replica {
     /// Commits all staged entries, in order. Returns one change per entry. Own entries that weren't [signed](Replica::sign) are
     /// not sent to other members.
     pub fn commit(&mut self) -> Vec<Change> {
+        let touched: Vec<ReplicaId> = self.staging.writers().collect();
         let (entries, bundles) = std::mem::take(&mut self.staging).into_parts();
-        let mut touched: Vec<ReplicaId> = entries.iter().map(|entry| entry.dot.replica).collect();
-        touched.sort_unstable();
-        touched.dedup();
         let terms = |clock: &Clock| touched.iter().fold(Digest::EMPTY, |sum, &r| sum + clock.term(r));
         let before = self.clock_digest.get().map(|&digest| digest - terms(&self.clock));
         let me = self.me;

@@ -116,48 +116,27 @@ impl Sketch {
         self.add(-Symbol { sum: item, check, count: 1 }, check);
     }
 
-    /// Replaces an item.
-    pub fn replace(&mut self, old: u64, new: u64) {
-        let [out, into] = [old, new].map(|item| {
-            let check = self.keyed.hash(item);
-            Symbol { sum: item, check, count: 1 }
-        });
-        // Interleaved: each step depends on the previous one of the same item, but not on those of the other.
-        let mut outs = indices(out.check, self.symbols.len());
-        let mut intos = indices(into.check, self.symbols.len());
-        loop {
-            let (gone, new) = (outs.next(), intos.next());
-            if let Some(index) = gone {
-                self.symbols[index] -= out;
-            }
-            if let Some(index) = new {
-                self.symbols[index] += into;
-            }
-            if gone.is_none() && new.is_none() {
-                return;
+    /// Adds and removes many items, each with a count of 1 or -1. An item that is both added and removed costs nothing.
+    pub(crate) fn update(&mut self, mut items: Vec<(u64, i64)>) {
+        items.sort_unstable_by_key(|(item, _)| *item);
+        let mut walks = Vec::with_capacity(items.len());
+        for same in items.chunk_by(|one, next| one.0 == next.0) {
+            let (item, count) = (same[0].0, same.iter().map(|(_, count)| count).sum::<i64>());
+            if count != 0 {
+                let hash = self.keyed.hash(item);
+                let [sum, check] = [item, hash].map(|n| n.wrapping_mul(count as u64));
+                walks.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }
-    }
-
-    /// Adds many items, each once.
-    pub(crate) fn insert_all(&mut self, items: &[u64]) {
-        /// Interleaved, as in [`Sketch::replace`].
-        const LANES: usize = 4;
-        let lanes = items.chunks_exact(LANES);
-        lanes.remainder().iter().for_each(|item| self.insert(*item));
-        for lane in lanes {
-            let terms: [Symbol; LANES] = std::array::from_fn(|i| {
-                let check = self.keyed.hash(lane[i]);
-                Symbol { sum: lane[i], check, count: 1 }
-            });
-            let mut places = terms.map(|term| indices(term.check, self.symbols.len()));
-            let mut is_going_on = true;
-            while is_going_on {
-                is_going_on = false;
-                for (places, term) in places.iter_mut().zip(terms) {
-                    if let Some(index) = places.next() {
-                        self.symbols[index] += term;
-                        is_going_on = true;
+        // One step of each item in turn. A step waits for the item's previous one, so only those of different items overlap
+        // in the processor.
+        while !walks.is_empty() {
+            for at in (0..walks.len()).rev() {
+                let (term, indices) = &mut walks[at];
+                match indices.next() {
+                    Some(index) => self.symbols[index] += *term,
+                    None => {
+                        let _ended = walks.swap_remove(at);
                     }
                 }
             }
@@ -269,10 +248,10 @@ mod tests {
             let mut afresh = Sketch::new(KEY, len);
             present.iter().for_each(|&item| afresh.insert(item));
             prop_assert_eq!(&sketch, &afresh);
-            // Replacing an item.
+            // Replacing an item twice.
             let (old, new) = (present.pop_first(), 50);
             if let Some(old) = old {
-                sketch.replace(old, new);
+                sketch.update(vec![(old, -1), (51, 1), (51, -1), (new, 1)]);
                 present.insert(new);
                 afresh = Sketch::new(KEY, len);
                 present.iter().for_each(|&item| afresh.insert(item));
@@ -280,7 +259,7 @@ mod tests {
             }
             // Many at once.
             let mut at_once = Sketch::new(KEY, len);
-            at_once.insert_all(&present.iter().copied().collect::<Vec<_>>());
+            at_once.update(present.iter().map(|item| (*item, 1)).collect());
             prop_assert_eq!(&at_once, &afresh);
             // In two halves.
             let mut halves = [Sketch::new(KEY, len), Sketch::new(KEY, len)];

@@ -75,6 +75,11 @@ impl Staging {
         self.removed
     }
 
+    /// The replicas with staged entries.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = ReplicaId> {
+        self.by_writer.keys().copied()
+    }
+
     /// Number of staged entries of one replica.
     pub(crate) fn count_of(&self, replica: ReplicaId) -> usize {
         self.by_writer.get(&replica).map_or(0, Shelf::len)

@@ -80,19 +80,6 @@ pub(super) fn indices(hash: u64, len: usize) -> impl Iterator<Item = usize> {
 /// Resolution of a random fraction in bits.
 const FRACTION_BITS: u32 = 31;
 
-/// The approximate square roots of (i + 1)(i + 2) for small i. For larger ones i + 3/2 is close enough.
-const ROOTS: [f32; 64] = {
-    const SCALE_BITS: u32 = 20;
-    let mut roots = [0.0; 64];
-    let mut i = 0;
-    while i < roots.len() {
-        let product = ((i + 1) * (i + 2)) as u64;
-        roots[i] = (product << (2 * SCALE_BITS)).isqrt() as f32 / (1_u64 << SCALE_BITS) as f32;
-        i += 1;
-    }
-    roots
-};
-
 /// The next index after `index`, at most 65,535, whose symbol contains the item.
 ///
 /// Testing each index would be slow, so the paper draws the next one directly (section 4.2, inverse transform
@@ -111,17 +98,14 @@ fn following(index: u64, random: u64) -> u64 {
     // `passed` is below 2^33, and the products near x are slightly above it, so all of them fit.
     let enough = passed << FRACTION_BITS;
     let is_enough = |x: u64| (x + 1) * (x + 2) * fraction >= enough;
-    // (x + 1)(x + 2) is (x + 3/2)^2 - 1/4. The second root doesn't depend on `index`, so it is cheap.
-    let root = ROOTS.get(index as usize).copied().unwrap_or(index as f32 + 1.5);
-    let root = root * ((1_u64 << FRACTION_BITS) as f32 / fraction as f32).sqrt();
-    let mut x = (root - 0.5) as i64 as u64;
+    // (x + 1)(x + 2) is (x + 3/2)^2 - 1/4. A signed number converts to a float in one instruction.
+    let root = (passed as i64 as f64 * (1_u64 << FRACTION_BITS) as f64 / fraction as f64 + 0.25).sqrt();
+    // The margin is far above any rounding error, so the search never starts too high.
+    let mut x = u64::from((root - 0.501) as u32);
     while !is_enough(x) {
         x += 1;
     }
-    while x > index + 1 && is_enough(x - 1) {
-        x -= 1;
-    }
-    x.max(index + 1)
+    x
 }
 
 #[cfg(test)]
