@@ -247,7 +247,7 @@ impl Pull {
                     }
                     break;
                 }
-                asked.extend(dots(&spans));
+                asked.merge(&spans);
                 self.request(cx, from, spans, false);
             }
         }
@@ -290,7 +290,7 @@ impl Pull {
     fn asked(&self) -> Spans {
         let chunks = self.open.values().flat_map(BTreeMap::values);
         let mut asked = Spans::default();
-        chunks.filter(|chunk| chunk.state == ChunkState::Asked).for_each(|c| asked.extend(dots(&c.spans)));
+        chunks.filter(|chunk| chunk.state == ChunkState::Asked).for_each(|c| asked.merge(&c.spans));
         asked
     }
 
@@ -501,7 +501,7 @@ pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32,
         return 0;
     }
     let replica = state.replica();
-    let cut = dots(spans).any(|dot| replica.clock().covers(dot) && replica.bundle(dot).is_none());
+    let cut = dots(spans).any(|dot| replica.bundle(dot).is_none() && replica.clock().covers(dot));
     // A bundle is sent with its first entry, so that two requests for parts of it don't bring it twice. If the requester
     // has the first entries of all of them, it gets one.
     let first = |dot: Dot| replica.bundle(dot).filter(|bundle| bundle.first() == dot).cloned();

@@ -58,6 +58,11 @@ impl Spans {
         }
     }
 
+    /// The first counter of the next run that starts at or after `counter`.
+    pub(crate) fn next_run(&self, replica: ReplicaId, counter: u64) -> Option<u64> {
+        self.0.get(&replica)?.range(counter..).next().map(|(first, _)| *first)
+    }
+
     /// Whether the two sets share a dot.
     pub fn meets(&self, other: &Spans) -> bool {
         self.iter().any(|(replica, first, last)| {
@@ -68,24 +73,31 @@ impl Spans {
 
     /// Adds a dot. Returns whether it was new.
     pub fn insert(&mut self, dot: Dot) -> bool {
-        if self.contains(dot) {
-            return false;
-        }
-        let runs = self.0.entry(dot.replica).or_default();
-        let (mut first, mut last) = (dot.counter, dot.counter);
-        if let Some((before, end)) = runs.range(..dot.counter).next_back().map(|(f, l)| (*f, *l))
-            && end.checked_add(1) == Some(dot.counter)
+        let is_new = !self.contains(dot);
+        self.insert_run(dot.replica, dot.counter, dot.counter);
+        is_new
+    }
+
+    /// Adds the counters from `first` to `last`, which must not be below it.
+    pub(crate) fn insert_run(&mut self, replica: ReplicaId, first: u64, mut last: u64) {
+        let runs = self.0.entry(replica).or_default();
+        // Absorbs the runs that overlap or touch it, from the highest down.
+        while let Some((&start, end)) = runs.range_mut(..=last.saturating_add(1)).next_back()
+            && end.saturating_add(1) >= first
         {
-            runs.remove(&before);
-            first = before;
-        }
-        if let Some(next) = dot.counter.checked_add(1)
-            && let Some(end) = runs.remove(&next)
-        {
-            last = end;
+            last = last.max(*end);
+            if start <= first {
+                *end = last;
+                return;
+            }
+            runs.remove(&start);
         }
         runs.insert(first, last);
-        true
+    }
+
+    /// Adds all dots of a well-formed set.
+    pub(crate) fn merge(&mut self, other: &Spans) {
+        other.iter().for_each(|(replica, first, last)| self.insert_run(replica, first, last));
     }
 
     /// Removes a dot. Returns whether it was present.
@@ -114,7 +126,7 @@ impl Spans {
 impl Extend<Dot> for Spans {
     fn extend<T: IntoIterator<Item = Dot>>(&mut self, dots: T) {
         for dot in dots {
-            self.insert(dot);
+            self.insert_run(dot.replica, dot.counter, dot.counter);
         }
     }
 }
@@ -174,5 +186,22 @@ mod tests {
         assert_eq!(bad(&[(0, 2)]), None);
         assert_eq!(bad(&[(1, 4), (4, 6)]), None);
         assert_eq!(bad(&[(1, u64::MAX)]), Some(u64::MAX));
+    }
+
+    proptest! {
+        #[test]
+        fn inserted_runs_are_joined(
+            base in prop_oneof![Just(1), Just(u64::MAX - 50)],
+            runs in prop::collection::vec((0..=40_u64, 0..=10_u64), 0..8),
+        ) {
+            let (mut spans, mut counters) = (Spans::default(), Vec::new());
+            for (from, more) in runs {
+                spans.insert_run(ReplicaId::ZERO, base + from, base + from + more);
+                counters.extend(base + from..=base + from + more);
+            }
+            counters.sort_unstable();
+            let joined = counters.chunk_by(|one, next| next - one <= 1);
+            prop_assert!(spans.iter().eq(joined.map(|run| (ReplicaId::ZERO, run[0], run[run.len() - 1]))));
+        }
     }
 }

@@ -97,7 +97,7 @@ impl State {
     /// wouldn't be refused.
     pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, besides: &[&Spans], max: usize) -> Spans {
         let mut spans = Spans::default();
-        let mut room = max;
+        let mut room = max as u64;
         // Entries covered by a running cell transfer aren't requested.
         let with_promised = self.replica.session().map(|session| {
             let mut clock = self.replica.clock().clone();
@@ -122,9 +122,12 @@ impl State {
                     next = skipped;
                     continue;
                 }
-                spans.insert(Dot::new(replica, counter));
-                room -= 1;
-                next = counter.checked_add(1);
+                let last = counter.saturating_add(room - 1).min(*range.end());
+                let in_flight = besides.iter().filter_map(|s| s.next_run(replica, counter));
+                let last = in_flight.map(|first| first - 1).fold(last, u64::min);
+                spans.insert_run(replica, counter, last);
+                room -= last - counter + 1;
+                next = last.checked_add(1);
             }
         }
         spans
