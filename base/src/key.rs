@@ -131,6 +131,16 @@ impl Key {
         key.check().map(|()| key)
     }
 
+    /// A bound for ranges: the lowest key after its root and all fields of that.
+    pub fn after_root(&self) -> Key {
+        Key(format!("{}{}", self.root_str(), char::from(FIELD as u8 + 1)).into())
+    }
+
+    /// Whether it is a field of `other`, at any depth.
+    pub fn is_beneath(&self, other: &Key) -> bool {
+        self.0.strip_prefix(&*other.0).is_some_and(|rest| rest.starts_with(FIELD))
+    }
+
     /// The keys that contain this field, from the nearest to the root.
     pub fn parents(&self) -> impl Iterator<Item = Key> + '_ {
         self.0.rmatch_indices(FIELD).map(|(at, _)| Key(self.0[..at].into()))

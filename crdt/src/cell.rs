@@ -34,7 +34,11 @@ struct Rest {
 
 impl Rest {
     fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.counter.is_empty() && !self.flag.is_live() && self.leases.is_empty()
+        self.set.is_empty() && self.is_only_set()
+    }
+
+    fn is_only_set(&self) -> bool {
+        self.counter.is_empty() && !self.flag.is_live() && self.leases.is_empty()
     }
 }
 
@@ -45,8 +49,11 @@ impl Cell {
 
     /// The value that readers see; `None` if nothing is live.
     pub fn read(&self) -> Option<Read> {
-        let mut reads: Vec<Read> = Kind::ALL.into_iter().filter_map(|kind| self.read_kind(kind)).collect();
-        if reads.len() > 1 { Some(Read::Conflict(reads)) } else { reads.pop() }
+        let mut reads = Kind::ALL.into_iter().filter_map(|kind| self.read_kind(kind));
+        match (reads.next()?, reads.next()) {
+            (only, None) => Some(only),
+            (one, Some(other)) => Some(Read::Conflict([one, other].into_iter().chain(reads).collect())),
+        }
     }
 
     /// The kinds that are live: one, or several in conflict, or none.
@@ -187,6 +194,15 @@ impl Cell {
 
     fn remove(&mut self, dots: &Dots, account: &mut Account<'_>) -> Gone {
         let mut gone = Gone::default();
+        // A deleted set is dropped at once, without two searches and a hash per element.
+        let is_all = |rest: &mut Box<Rest>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
+        if !self.register.is_live()
+            && !dots.is_empty()
+            && let Some(rest) = self.rest.take_if(is_all)
+        {
+            account.subtract_all(rest.set.bytes());
+            return Gone { elements: rest.set.into_elements(), ..gone };
+        }
         for dot in dots.iter() {
             gone.values.extend(self.register.remove(dot, self.rest.is_none(), account));
             if let Some(rest) = &mut self.rest {

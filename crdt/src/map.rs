@@ -18,30 +18,47 @@ use crate::{Cell, Dot, Dots, Effect, Found, Kind, Op, OpError, Read, Replica};
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Key};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::iter::Peekable;
 use std::ops::Bound;
 
 /// Reading.
 impl Replica {
     /// The value of a key; `None` if nothing is visible.
     pub fn get(&self, key: &Key) -> Option<Read> {
-        let mut reads = match self.store().shown(key).read() {
+        self.read(key, self.store().cell(key), &mut self.store().beneath(key).peekable())
+    }
+
+    /// The value of a key with this cell. Takes the cells beneath it from the front of `rest`.
+    fn read<'a>(
+        &self,
+        key: &Key,
+        cell: &Cell,
+        rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
+    ) -> Option<Read> {
+        let own = self.store().terms().shown(key, cell).read();
+        let mut fields = Vec::new();
+        while let Some(&(next, cell)) = rest.peek()
+            && let Some(name) = next.step_from(key)
+        {
+            let read = if next.as_str().len() == key.as_str().len() + 1 + name.len() {
+                rest.next();
+                self.read(next, cell, rest)
+            } else {
+                // A nested map has no cell of its own.
+                let field = key.field(name).expect("a valid key, because a longer one begins with it");
+                self.read(&field, &Cell::EMPTY, rest)
+            };
+            fields.extend(read.map(|read| (name.to_owned(), read)));
+        }
+        if fields.is_empty() {
+            return own;
+        }
+        let mut reads = match own {
             Some(Read::Conflict(reads)) => reads,
             read => read.into_iter().collect(),
         };
-        let mut fields = BTreeMap::new();
-        for (beneath, cell) in self.store().beneath(key) {
-            if let Some(name) = beneath.step_from(key)
-                && !fields.contains_key(name)
-                && self.shows(beneath, cell)
-                && let Some(read) = key.field(name).ok().and_then(|field| self.get(&field))
-            {
-                fields.insert(name.to_owned(), read);
-            }
-        }
-        if !fields.is_empty() {
-            reads.push(Read::Map(fields));
-        }
+        reads.push(Read::Map(fields.into_iter().collect()));
         if reads.len() > 1 { Some(Read::Conflict(reads)) } else { reads.pop() }
     }
 
@@ -64,7 +81,7 @@ impl Replica {
 
     /// The keys with visible content, sorted, without fields.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
-        self.roots(self.store().range(..))
+        self.roots(Bound::Unbounded, "")
     }
 
     /// The keys that start with `prefix` and sort after `after`, which needn't be a valid key.
@@ -72,10 +89,8 @@ impl Replica {
         // The scan starts at `after` where possible, so later pages cost no more than the first.
         let from = after.parse::<Key>().ok().filter(|after| after.as_str() >= prefix);
         let all = from.is_none().then(|| self.keys_with_prefix(prefix));
-        let rest = from.map(|from| self.store().range((Bound::Excluded(from), Bound::Unbounded)));
-        let rest = rest.into_iter().flatten().take_while(move |(key, _)| key.as_str().starts_with(prefix));
-        // The next cells may be fields of `after`.
-        self.roots(rest).chain(all.into_iter().flatten()).filter(move |key| key.as_str() > after)
+        let rest = from.map(|from| self.roots(Bound::Included(from.after_root()), prefix));
+        rest.into_iter().flatten().chain(all.into_iter().flatten()).filter(move |key| key.as_str() > after)
     }
 
     /// The keys with visible content that start with `prefix`, sorted, without fields.
@@ -86,22 +101,20 @@ impl Replica {
             Err(_) => Bound::Unbounded,
         };
         let is_possible = prefix.is_empty() || matches!(from, Bound::Included(_));
-        let range = is_possible.then(|| self.store().range((from, Bound::Unbounded)));
-        let cells = range.into_iter().flatten();
-        self.roots(cells.take_while(move |(key, _)| key.as_str().starts_with(prefix)))
+        is_possible.then(|| self.roots(from, prefix)).into_iter().flatten()
     }
 
-    fn roots<'a>(
-        &'a self,
-        cells: impl Iterator<Item = (&'a Key, &'a Cell)> + 'a,
-    ) -> impl Iterator<Item = Key> + 'a {
-        let mut last: Option<Key> = None;
-        cells.filter(|(key, cell)| self.shows(key, cell)).filter_map(move |(key, _)| {
-            if last.as_ref().is_some_and(|last| last.as_str() == key.root_str()) {
-                return None;
+    /// The root keys with visible content from a bound on, as long as they start with `prefix`.
+    fn roots<'a>(&'a self, from: Bound<Key>, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
+        let mut cells = self.store().range((from, Bound::Unbounded)).peekable();
+        std::iter::from_fn(move || {
+            let mut matching = cells.by_ref().take_while(|(key, _)| key.as_str().starts_with(prefix));
+            let root = matching.find(|(key, cell)| self.shows(key, cell))?.0.root();
+            // One search skips the other fields of a map.
+            if cells.peek().is_some_and(|(next, _)| next.is_beneath(&root)) {
+                cells = self.store().range(root.after_root()..).peekable();
             }
-            last = Some(key.root());
-            last.clone()
+            Some(root)
         })
     }
 
@@ -210,7 +223,7 @@ impl<'a> Preview<'a> {
         }
         if !self.shown(key).is_live() {
             let root = key.root();
-            if self.fields_at_most(&root) >= MAP_FIELDS_MAX {
+            if self.staging.may_be_full(&root, self.cells) {
                 let fields = self.keys_beneath(&root);
                 let live = fields.iter().filter(|key| self.shown(key).is_live()).count();
                 if live >= MAP_FIELDS_MAX {
@@ -221,16 +234,11 @@ impl<'a> Preview<'a> {
         Ok(())
     }
 
-    /// An upper bound of a key's number of fields. Cheap, so that only nearly full maps are counted exactly.
-    fn fields_at_most(&mut self, key: &Key) -> usize {
-        self.staging.sort(self.cells.doomed());
-        self.cells.beneath(key).count() + self.staging.keys_beneath(key).count()
-    }
-
     /// The writes that delete the content of a key: one, or one per cell of a map.
     pub(crate) fn plan_delete(&mut self, key: &Key, kind: Option<Kind>) -> Result<Vec<(Key, Plan)>, OpError> {
-        let place = self.place(key);
-        let kinds = place.kinds();
+        let beneath = self.keys_beneath(key);
+        let is_map = beneath.iter().any(|key| self.shown(key).is_live());
+        let kinds: Vec<Kind> = self.shown(key).kinds().chain(is_map.then_some(Kind::Map)).collect();
         let kind = match (kind, kinds.as_slice()) {
             (_, []) => return Err(OpError::NoSuchKey { key: key.clone() }),
             (Some(kind), kinds) if kinds.contains(&kind) => kind,
@@ -239,19 +247,17 @@ impl<'a> Preview<'a> {
             (None, _) => return Err(OpError::Conflict { key: key.clone(), kinds }),
         };
         let mut plans = Vec::new();
-        if kind != Kind::Map {
-            plans.push((key.clone(), plan_delete(kind, &place.cell)));
-        } else {
-            let of_cell = |(key, cell): &(Key, Cell)| {
-                cell.kinds().map(|kind| (key.clone(), plan_delete(kind, cell))).collect::<Vec<_>>()
-            };
-            plans.extend(place.beneath.iter().flat_map(of_cell));
-            if plans.len() > BATCH_OPS_MAX {
-                return Err(OpError::TooManyFields { key: key.clone(), len: plans.len() });
+        for target in if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) } {
+            let (cell, terms) = (self.staging.view(&target, self.cells), self.cells.terms());
+            let shown = terms.shown(&target, cell);
+            for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
+                let (effect, mut removed) = plan_delete(live, &shown);
+                removed.extend(some(terms.hidden(cell)).iter());
+                plans.push((target.clone(), (effect, removed)));
             }
         }
-        for (key, (_, removed)) in &mut plans {
-            removed.extend(some(self.hidden(key)).iter());
+        if plans.len() > BATCH_OPS_MAX {
+            return Err(OpError::TooManyFields { key: key.clone(), len: plans.len() });
         }
         Ok(plans)
     }

@@ -69,6 +69,16 @@ impl Set {
         self.elements.contains_key(element)
     }
 
+    /// Estimated memory in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.iter().map(|(_, element)| bytes_of(element)).sum()
+    }
+
+    /// The elements, ascending.
+    pub(crate) fn into_elements(self) -> Vec<Value> {
+        self.elements.into_keys().collect()
+    }
+
     /// All live dots.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.iter().map(|(dot, _)| dot)

@@ -5,6 +5,7 @@ use crate::doomed::Doomed;
 use crate::log::Shelf;
 use crate::store::CellStore;
 use crate::{Bundle, Cell, Dot, Entry, Signer};
+use chinwag_base::limits::MAP_FIELDS_MAX;
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -26,6 +27,8 @@ pub(crate) struct Staging {
     /// Number of entries, from the oldest, that are included in `by_key` and the views.
     sorted: usize,
     by_key: BTreeMap<Key, OfKey>,
+    /// For maps whose fields were counted: the number of staged entries below which they certainly have room.
+    room_until: BTreeMap<Key, usize>,
 }
 
 /// The staged entries of one key.
@@ -88,7 +91,20 @@ impl Staging {
     /// The staged keys beneath a key, as of the last [`Staging::sort`].
     pub(crate) fn keys_beneath<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Key> {
         let keys = self.by_key.range::<Key, _>((Bound::Excluded(key), Bound::Unbounded)).map(|(key, _)| key);
-        keys.take_while(|beneath| beneath.step_from(key).is_some())
+        keys.take_while(|beneath| beneath.is_beneath(key))
+    }
+
+    /// Whether a map may have [`MAP_FIELDS_MAX`] fields, counting hidden and deleted ones. An entry adds one field at
+    /// most, so a batch needn't count them for each of its writes.
+    pub(crate) fn may_be_full(&mut self, root: &Key, cells: &CellStore) -> bool {
+        if self.room_until.get(root).is_some_and(|until| self.entries.len() < *until) {
+            return false;
+        }
+        self.sort(cells.doomed());
+        let room =
+            MAP_FIELDS_MAX.saturating_sub(cells.beneath(root).count() + self.keys_beneath(root).count());
+        self.room_until.insert(root.clone(), self.entries.len() + room);
+        room == 0
     }
 
     pub(crate) fn contains(&self, dot: Dot) -> bool {
@@ -145,6 +161,7 @@ impl Staging {
 
     /// Removes the latest entries, which aren't in a bundle, until `len` are left.
     pub(crate) fn truncate(&mut self, len: usize) {
+        self.room_until.clear();
         while self.entries.len() > len
             && let Some(entry) = self.entries.pop()
         {

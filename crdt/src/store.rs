@@ -135,7 +135,7 @@ impl CellStore {
     /// The cells beneath a key, in order.
     pub(crate) fn beneath<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = (&'a Key, &'a Cell)> {
         let cells = self.cells.range::<Key, _>((Bound::Excluded(key), Bound::Unbounded));
-        cells.take_while(|(beneath, _)| beneath.step_from(key).is_some())
+        cells.take_while(|(beneath, _)| beneath.is_beneath(key))
     }
 
     /// Number of cells.

@@ -548,6 +548,30 @@ fn keys_are_sorted_and_found_by_prefix() {
 }
 
 #[test]
+fn a_list_of_keys_skips_the_fields_of_a_map_and_no_other_key() {
+    let mut replica = Replica::new(replica_id(1));
+    replica
+        .stage_local(&["m.a", "m.b.c", "m.ö", "m ", "m!.a", "m!.b", "n"].map(|k| set(k, "x")), NOON)
+        .unwrap();
+    replica.commit();
+    assert_eq!(replica.keys().collect::<Vec<_>>(), ["m", "m ", "m!", "n"].map(key));
+    assert_eq!(replica.keys_after("m", "m").collect::<Vec<_>>(), ["m ", "m!"].map(key));
+}
+
+#[test]
+fn a_refused_batch_leaves_a_map_no_extra_room() {
+    let mut replica = Replica::new(replica_id(1));
+    let fields: Vec<_> = (1..MAP_FIELDS_MAX).map(|n| set(&format!("m.f{n}"), "x")).collect();
+    replica.stage_local(&fields, NOON).unwrap();
+    replica.commit();
+    let ops = ["a", "b", "m.last", "m.more"].map(|k| set(k, "x"));
+    for ops in [&ops[..], &ops[2..]] {
+        let error = replica.stage_local(ops, NOON).unwrap_err();
+        assert_eq!(error.parts(), (ops.len() - 1, OpError::MapFull { key: key("m") }));
+    }
+}
+
+#[test]
 fn the_digest_tells_states_apart() {
     let digest = |ops: &[crate::Op]| {
         let mut replica = Replica::new(replica_id(1));
