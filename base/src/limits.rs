@@ -24,6 +24,9 @@ pub const MAP_DEPTH_MAX: usize = 8;
 pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 3_600 * 1_000;
 /// Fields of a map, including nested ones. Deleting a map is a batch with one write per field.
 pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
+/// Values, elements and fields after which the driver interrupts a page of cells for other work: about half a millisecond.
+/// One key is always read at once.
+pub const LOOK_VALUES_MAX: usize = 512;
 /// One log entry, encoded. It must fit a bulk frame beside the frame's own head.
 pub const ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// Dots of one replica that an encoded removal may name: bounded by the largest set and its concurrent copies.

@@ -27,6 +27,16 @@ pub enum Read {
 }
 
 impl Read {
+    /// Number of values in it: each element of a set and each field of a map counts.
+    pub fn values(&self) -> usize {
+        match self {
+            Read::Register { .. } | Read::Counter(_) | Read::Flag => 1,
+            Read::Set(elements) => elements.len(),
+            Read::Map(fields) => fields.values().map(Read::values).sum(),
+            Read::Conflict(reads) => reads.iter().map(Read::values).sum(),
+        }
+    }
+
     /// Its kind; `None` for a conflict.
     pub fn kind(&self) -> Option<Kind> {
         match self {

@@ -1,8 +1,9 @@
 //! Impossible commands, and requests that our clients never send.
 
-use crate::harness::{Ground, PATIENCE, eventually, incr, set, so};
+use crate::harness::{Ground, PATIENCE, add, eventually, incr, set, so};
 use chinwag_api::event::Position;
-use chinwag_api::{Change, Content, Count, Watched, What};
+use chinwag_api::{CellsQuery, Change, Content, Count, Watched, What};
+use chinwag_base::limits::LOOK_VALUES_MAX;
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -392,4 +393,22 @@ async fn metrics_are_what_prometheus_reads() {
     assert_eq!(value(&seen, "chinwag_member_phi{member=\"gamma\"}"), None, "a dead member is not measured");
     assert_eq!(value(&seen, "chinwag_member_up{member=\"gamma\"}"), Some(0.0), "an alert can name it");
     assert!(value(&seen, "chinwag_member_silence_seconds{member=\"gamma\"}").is_some(), "{seen}");
+}
+
+#[tokio::test]
+async fn a_page_that_takes_several_turns_has_each_key_once() {
+    let ground = Ground::new();
+    let alpha = ground.start("alpha").await;
+    let elements: Vec<String> = (0..LOOK_VALUES_MAX / 2).map(|n| n.to_string()).collect();
+    let elements: Vec<&str> = elements.iter().map(String::as_str).collect();
+    for key in ["a", "b", "c", "d", "e"] {
+        alpha.write(vec![add(key, &elements)]).await.unwrap();
+    }
+    for (limit, keys, next) in
+        [(None, "abcde", None), (Some(3), "abc", Some("c")), (Some(4), "abcd", Some("d"))]
+    {
+        let page = alpha.client.cells(&CellsQuery { limit, ..CellsQuery::default() }).await.unwrap();
+        let found: String = page.cells.iter().map(|cell| cell.key.as_str()).collect();
+        assert_eq!((found.as_str(), page.next.as_deref()), (keys, next));
+    }
 }

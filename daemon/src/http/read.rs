@@ -20,7 +20,7 @@ use chinwag_api::{
     Token, Version, paths,
 };
 use chinwag_base::key::{KeyError, printable};
-use chinwag_base::limits::{AWAITED_DOTS_MAX, BATCH_OPS_MAX, STAGED_ENTRIES_MAX, WAITS_MAX};
+use chinwag_base::limits::{AWAITED_DOTS_MAX, BATCH_OPS_MAX, LOOK_VALUES_MAX, STAGED_ENTRIES_MAX, WAITS_MAX};
 use chinwag_base::{Key, Moment, NodeId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId};
 use chinwag_crdt::{Dot, Read};
 use chinwag_gossip::PeerView;
@@ -359,22 +359,31 @@ pub(crate) async fn page(
     limit: u32,
 ) -> Result<Cells, Unanswered> {
     let limit = limit.clamp(1, CELLS_PAGE_MAX) as usize;
-    let look = move |node: &Node, observer: &Observer, _| {
-        let mut page = Cells::default();
-        let mut bytes = 0;
-        for key in node.gossip().replica().keys_after(&prefix, after.as_deref().unwrap_or("")) {
-            if page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX {
-                page.next = page.cells.last().map(|cell| cell.key.clone());
-                break;
+    let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
+    let (mut page, mut bytes) = (Cells { cells: Vec::new(), next: after }, 0);
+    // Large maps and sets take several looks, between which the driver serves others.
+    loop {
+        let prefix = prefix.clone();
+        let look = move |node: &Node, observer: &Observer, _| {
+            let (after, mut values) = (page.next.take().unwrap_or_default(), 0);
+            for key in node.gossip().replica().keys_after(&prefix, &after) {
+                if is_full(&page, bytes) || values >= LOOK_VALUES_MAX {
+                    page.next = page.cells.last().map(|cell| cell.key.clone());
+                    break;
+                }
+                let Some(read) = node.gossip().replica().get(&key) else { continue };
+                let cell = shown(node, &key, &read, siblings, observer);
+                bytes += key.as_str().len() + cell.content.bytes();
+                values += read.values();
+                page.cells.push(cell);
             }
-            let Some(read) = node.gossip().replica().get(&key) else { continue };
-            let cell = shown(node, &key, &read, siblings, observer);
-            bytes += key.as_str().len() + cell.content.bytes();
-            page.cells.push(cell);
+            (page, bytes)
+        };
+        (page, bytes) = engine.look(look).await?;
+        if page.next.is_none() || is_full(&page, bytes) {
+            return Ok(page);
         }
-        page
-    };
-    engine.look(look).await
+    }
 }
 
 pub(super) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::event::{CELL, Position, READY, RESET};
 use chinwag_api::{Cell, Pattern, Ready, Reset, WatchQuery};
-use chinwag_base::limits::API_SMALL_ANSWER_BYTES;
+use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, LOOK_VALUES_MAX};
 use futures::{Stream, StreamExt as _, stream};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -171,13 +171,13 @@ impl Watcher {
         let (pattern, answers) = (self.pattern.clone(), self.daemon.answers.clone());
         let page = engine.look(move |node, observer, _| {
             let mut page = Page { cells: Vec::new(), last: after.clone(), is_last: false };
-            let mut bytes = 0;
+            let (mut bytes, mut values) = (0, 0);
             let replica = node.gossip().replica();
             let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
             for (looked_at, key) in keys.enumerate() {
                 // Keys that do not match cost little, but something.
                 let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
-                if is_full || looked_at == 16 * CELLS_PAGE_MAX as usize {
+                if is_full || values >= LOOK_VALUES_MAX || looked_at == 16 * CELLS_PAGE_MAX as usize {
                     return page;
                 }
                 if pattern.matches(key.as_str())
@@ -194,6 +194,7 @@ impl Watcher {
                         }
                     }
                     bytes += key.as_str().len() + weight;
+                    values += read.values();
                     page.cells.push((cell, room));
                 }
                 page.last = Some(key.to_string());
