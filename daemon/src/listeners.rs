@@ -199,6 +199,17 @@ impl Listeners {
 
     /// Tells of an event, and of the changes that it made visible.
     pub(crate) fn tell(&self, event: &NodeEvent, changes: impl IntoIterator<Item = Change>) {
+        self.tell_changes(changes);
+        // Events are kept for present readers only: a client that comes back does not ask for earlier ones.
+        if self.events.has_readers() {
+            self.events.push(|_| Told::new(&event.event, encode(EVENT, event, None)));
+        } else {
+            self.events.clear();
+        }
+    }
+
+    /// Publishes changes without their event.
+    pub(crate) fn tell_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
                 let position = self.position(count);
@@ -206,12 +217,10 @@ impl Listeners {
                 Told::new(&change.key, encode(CHANGE, &change, Some(&position)))
             });
         }
-        // Events are kept for present readers only: a client that comes back does not ask for earlier ones.
-        if self.events.has_readers() {
-            self.events.push(|_| Told::new(&event.event, encode(EVENT, event, None)));
-        } else {
-            self.events.clear();
-        }
+    }
+
+    pub(crate) fn has_event_readers(&self) -> bool {
+        self.events.has_readers()
     }
 
     /// Events from here on.

@@ -41,6 +41,8 @@ struct Warnings {
 /// Warnings of one name that are logged within a second. The next one has the number of those that were not.
 const WARNINGS_PER_SECOND: u64 = 5;
 
+const WRITE_APPLIED: &str = "write.applied";
+
 impl Observer {
     pub(crate) fn new(me: NodeId, name: Name, listeners: Listeners) -> Self {
         let mut names = Names::default();
@@ -79,22 +81,23 @@ impl Observer {
         if let Event::Membership(Membership::Alive { id, name, .. }) = event {
             self.knows(*id, name);
         }
+        if let Event::Gossip(Gossip::Applied { change, path, age_ms }) = event {
+            let changes = self.changes(at, change, *path, *age_ms, replica);
+            if let Some(dot) = change.dot {
+                changes.iter().for_each(|change| self.latest.push(dot, change));
+            }
+            // The row takes longer to build than the write takes to apply.
+            if !is_logged(level_of_write(*path)) && !self.listeners.has_event_readers() {
+                *self.counts.entry(WRITE_APPLIED).or_default() += 1;
+                return self.listeners.tell_changes(changes);
+            }
+            return self.tell(at, self.row(event), changes);
+        }
         let row = match event {
             Event::Gossip(Gossip::Replaced { .. }) => self.row(event).with("file", file_name(at)),
             _ => self.row(event),
         };
-        let changes = match event {
-            Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
-                self.changes(at, change, *path, *age_ms, replica)
-            }
-            _ => Vec::new(),
-        };
-        if let Event::Gossip(Gossip::Applied { change, .. }) = event
-            && let Some(dot) = change.dot
-        {
-            changes.iter().for_each(|change| self.latest.push(dot, change));
-        }
-        self.tell(at, row, changes);
+        self.tell(at, row, None);
     }
 
     /// Notes which of the latest changes have reached all live peers.
@@ -247,10 +250,9 @@ impl Observer {
     fn gossip(&self, event: &Gossip) -> Row {
         match event {
             Gossip::Applied { change, path, age_ms } => {
-                // At `info` a write is one row at its origin; the other members log that they converged.
-                let level = if *path == Path::Local { Level::Info } else { Level::Debug };
+                let level = level_of_write(*path);
                 let (path, from) = arrival(*path);
-                let row = Row::new(level, "write.applied").with("key", change.key.to_string());
+                let row = Row::new(level, WRITE_APPLIED).with("key", change.key.to_string());
                 // A whole cell does not show which write removed something.
                 let row = match change.dot {
                     Some(dot) => row.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot)),
@@ -507,6 +509,23 @@ fn log(row: &Row) {
         Level::Warn => at!(WARN),
         Level::Error => at!(ERROR),
     }
+}
+
+/// Whether the log may want rows of this level.
+fn is_logged(level: Level) -> bool {
+    let level = match level {
+        Level::Trace => tracing::Level::TRACE,
+        Level::Debug => tracing::Level::DEBUG,
+        Level::Info => tracing::Level::INFO,
+        Level::Warn => tracing::Level::WARN,
+        Level::Error => tracing::Level::ERROR,
+    };
+    level <= tracing::level_filters::LevelFilter::current()
+}
+
+/// At `info` a write is one row at its origin; the other members log that they converged.
+fn level_of_write(path: Path) -> Level {
+    if path == Path::Local { Level::Info } else { Level::Debug }
 }
 
 /// A dot as text.
