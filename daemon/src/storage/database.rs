@@ -5,9 +5,11 @@ use chinwag_api::{Failure, Kind};
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
+use std::cell::Cell;
 use std::ops::{Deref, DerefMut, RangeInclusive};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::Once;
 
 /// Numbers about the database itself; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
@@ -22,7 +24,7 @@ const OPEN: &str = "nobody uses the database after it was closed";
 impl SafeDatabase {
     /// Closes and unlocks the file, which can then be opened again.
     pub(crate) fn close(&mut self) {
-        let _closed = catch_unwind(AssertUnwindSafe(|| drop(self.0.take())));
+        let _closed = catch_quietly(|| drop(self.0.take()));
     }
 }
 
@@ -92,13 +94,32 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
 /// Reads from a database whose pages may contradict each other, which redb may answer with a panic.
 pub(crate) fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, Failure> {
     // What a panic leaves behind is dropped with the whole store.
-    let why = match catch_unwind(AssertUnwindSafe(read)) {
+    let why = match catch_quietly(read) {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) => error.to_string(),
         Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
         Err(_panic) => "its pages contradict each other".to_owned(),
     };
     Err(unreadable(path, &why))
+}
+
+/// Catches a panic. If it is redb's, it isn't printed: it means a damaged file, which the caller reports.
+fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
+    thread_local!(static IS_CAUGHT: Cell<bool> = const { Cell::new(false) });
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            let is_redbs = panic.location().is_some_and(|at| at.file().contains("redb"));
+            if !(IS_CAUGHT.get() && is_redbs) {
+                print(panic);
+            }
+        }));
+    });
+    let was_caught = IS_CAUGHT.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CAUGHT.set(was_caught);
+    result
 }
 
 /// A store that cannot be used, and what to do about it.
