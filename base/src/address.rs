@@ -49,6 +49,17 @@ impl Address {
         self.network() == Network::Loopback
     }
 
+    /// Whether it is an address of the internet, and not of a private network.
+    pub fn is_public(&self) -> bool {
+        !self.network().is_near()
+    }
+
+    /// Whether it should accept connections from anywhere: a TCP port of a public IPv4 address. A member behind a NAT announces
+    /// only a QUIC address of its router, and most routers drop IPv6 connections from outside.
+    pub fn is_open(&self) -> bool {
+        self.transport == Transport::Tcp && self.network() == Network::Public
+    }
+
     /// Whether a connection can be opened to it, here or elsewhere.
     pub fn is_usable(&self) -> bool {
         self.network() != Network::Unusable && self.socket.port() != 0

@@ -474,6 +474,7 @@ impl Driver {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(to, lane, slot, bytes),
             Output::Dial { peer, addresses } => self.dial(peer, addresses),
+            Output::DialThrough { .. } => unreachable!("the driver reports no route"),
             Output::Close { peer } => {
                 if let Some((network, _)) = &self.network {
                     network.close(peer);

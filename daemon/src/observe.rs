@@ -240,6 +240,9 @@ impl Observer {
                 .with("name", self.name(about))
                 .with("why", why.to_string()),
             Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
+            Membership::Knocked { peer } => {
+                Row::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
+            }
             Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
             Membership::Diverged { peer, digest } => Row::new(Level::Debug, "view.diverged")
                 .with("peer", self.name(peer))

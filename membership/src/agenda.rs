@@ -22,6 +22,10 @@ pub(crate) enum Task {
     Verified(NodeId),
     /// A planned dial is due, or a running one has timed out.
     Dial,
+    /// Knock for this peer, and dial it through relays.
+    Detour(NodeId),
+    /// Check the relayed connections.
+    Relays,
     /// Hot news is pushed.
     Push,
     /// Views that differ are reconciled.

@@ -293,7 +293,10 @@ impl Detector {
                 self.note(cx.now, peer, Evidence::NotReached(why.clone()));
             }
         }
-        self.answer_by_dial(fx, peer, &why);
+        // Direct dials of a member that needs a relay fail while it is alive.
+        if cx.mesh.routes().relay_of(&peer).is_none() {
+            self.answer_by_dial(fx, peer, &why);
+        }
         if matches!(why, DialFailure::Denied(_)) {
             return; // It is alive.
         }
@@ -351,6 +354,11 @@ impl Detector {
     /// When the last frame from a peer arrived.
     pub(crate) fn heard(&self, peer: &NodeId) -> Option<Moment> {
         self.links.get(peer)?.heard
+    }
+
+    /// Whether a ping to this peer has missed its time-out, and no frame has arrived since.
+    pub(crate) fn is_overdue(&self, peer: &NodeId) -> bool {
+        self.links.get(peer).is_some_and(|link| link.missed > link.heard)
     }
 
     /// All peers that were heard, with the time of their last frame.

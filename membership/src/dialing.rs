@@ -17,7 +17,7 @@ use crate::version::State;
 use crate::view::Unverified;
 use chinwag_base::limits::{ADDRESSES_MAX, DIALS_MAX, INVESTIGATIONS_MAX};
 use chinwag_base::{Address, Moment, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +61,15 @@ impl Dialer {
 
     pub(crate) fn drop_plan(&mut self, peer: &NodeId) {
         self.plans.remove(peer);
+    }
+
+    /// The peers that are being dialled.
+    pub(crate) fn running(&self) -> BTreeSet<NodeId> {
+        self.under_way.keys().copied().collect()
+    }
+
+    pub(crate) fn is_running(&self, peer: &NodeId) -> bool {
+        self.under_way.contains_key(peer)
     }
 
     /// Drops a seed that has become an ordinary member.
@@ -180,6 +189,13 @@ impl Membership {
             return; // The verdict has planned the next dial.
         }
         self.plan_redial(now, peer);
+        if self.mesh.routes().relay_of(&peer).is_some()
+            && self.view.is_present(&peer)
+            && self.is_dialled(&peer)
+        {
+            // Most likely only its relay has failed.
+            self.plan_detour(now, peer);
+        }
     }
 
     pub(crate) fn on_dial_failed(&mut self, now: Moment, peer: NodeId, why: DialFailure) {
@@ -190,7 +206,7 @@ impl Membership {
         if let DialFailure::Denied(why) = &why {
             self.event(Event::Denied { peer, why: why.clone() });
         }
-        let failures = self.dialer.failures(&peer);
+        let failures = if self.is_needed_as_relay(&peer) { 0 } else { self.dialer.failures(&peer) };
         let away = self.view.away().record(&peer).is_some();
         let longest = if away || self.eviction().is_some() { BACKOFF_AWAY_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
@@ -202,7 +218,15 @@ impl Membership {
         self.detect(now, |d, cx, fx| d.on_dial_failed(cx, fx, peer, why));
     }
 
-    /// Dials for the failure detector, regardless of the plan.
+    /// Dials in place of a running dial.
+    pub(crate) fn dial_anew(&mut self, now: Moment, peer: NodeId) {
+        if !self.me.has_left() {
+            self.dialer.under_way.remove(&peer);
+            self.dial_now(now, peer);
+        }
+    }
+
+    /// Dials regardless of the plan.
     pub(crate) fn dial_now(&mut self, now: Moment, peer: NodeId) {
         if self.dialer.under_way.len() < URGENT_DIALS_MAX {
             self.dial(now, peer);
@@ -210,7 +234,7 @@ impl Membership {
     }
 
     fn dial(&mut self, now: Moment, peer: NodeId) {
-        if self.is_connected(&peer) || self.dialer.under_way.contains_key(&peer) || peer == self.me.id() {
+        if self.mesh.is_direct(&peer) || self.dialer.is_running(&peer) || peer == self.me.id() {
             return;
         }
         let is_known = self.view.get(&peer).is_some() || self.view.away().record(&peer).is_some();
@@ -221,19 +245,27 @@ impl Membership {
         let record =
             self.view.get(&peer).map(|entry| &entry.record).or_else(|| self.view.away().record(&peer));
         if let Some(record) = record {
-            let known = record.statement().addresses.iter().filter(|a| !addresses.contains(a));
+            let known = record
+                .statement()
+                .addresses
+                .iter()
+                .filter(|a| !addresses.contains(a) && !self.is_hairpin(&peer, a));
             let known: Vec<Address> = known.copied().collect();
             addresses.extend(known);
         }
         if addresses.is_empty() {
             return; // No known address: the peer has to dial us.
         }
+        self.emit(Output::Dial { peer, addresses });
+        if self.is_connected(&peer) {
+            return; // The relayed connection stays if the dial fails.
+        }
+        self.plan_detour(now, peer);
         self.dialer.under_way.insert(peer, now);
         if let Some(plan) = self.dialer.plans.get(&peer) {
             // The dial's outcome sets the next plan; until then the plan must not become due.
             self.dialer.plans.set(peer, Plan { due: now + BACKOFF_MAX, ..plan });
         }
-        self.emit(Output::Dial { peer, addresses });
     }
 
     pub(crate) fn dial_due(&mut self, now: Moment) {

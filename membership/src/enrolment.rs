@@ -81,6 +81,11 @@ impl Membership {
         self.view.records()
     }
 
+    /// Whether the subject of a record still belongs to the overlay: it is neither evicted, nor a guest whose time is over.
+    pub fn admits(&self, record: &Record) -> bool {
+        self.enrolment.admits(record.grant())
+    }
+
     /// The evictions, and the grants that count beside those that members show.
     pub fn roll(&self) -> &Roll {
         &self.enrolment.roll

@@ -129,6 +129,11 @@ pub enum Event {
         /// The reason.
         why: &'static str,
     },
+    /// This node has asked a member without a direct connection to dial it.
+    Knocked {
+        /// The member.
+        peer: NodeId,
+    },
     /// A peer refused to admit this node.
     Denied {
         /// The peer.

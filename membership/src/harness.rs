@@ -2,7 +2,7 @@
 
 use crate::{
     Config, DialFailure, Event, ForgetError, Identity, Input, Lost, Membership, Message, Output, Profile,
-    Reached, Record, Recovered, Standing, State, Update,
+    Reached, Record, Recovered, Route, Standing, State, Update,
 };
 use chinwag_base::{Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, Notice, OverlayId, Role};
 pub(crate) use chinwag_world::World;
@@ -72,10 +72,20 @@ pub(crate) struct Node {
     paused_at: Moment,
 }
 
+/// The router in front of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Nat {
+    /// It lets in a dial from a peer that the node is dialling, unless that peer's NAT is hard.
+    Easy,
+    /// It lets in no dial.
+    Hard,
+}
+
 #[derive(Debug)]
 pub(crate) enum Arrival {
     Frame { from: usize, connection: u64, message: Message },
     Dial { from: usize },
+    Circuit { from: usize, relay: usize },
     Ended { peer: usize, connection: u64, reason: Lost },
     DialFailed { peer: usize, dial: u64, why: DialFailure },
 }
@@ -94,6 +104,10 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// The nodes behind NATs. If there are any, the others have public addresses.
+    pub(crate) nats: BTreeMap<usize, Nat>,
+    /// The relay of each relayed connection.
+    relays: BTreeMap<u64, usize>,
     pub(crate) frames: u64,
     pub(crate) bytes: u64,
     /// One-way latency, uniform, in microseconds.
@@ -119,6 +133,8 @@ impl Network {
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
+            nats: BTreeMap::new(),
+            relays: BTreeMap::new(),
             frames: 0,
             bytes: 0,
             latency_us: 1_000..50_000,
@@ -171,7 +187,11 @@ impl Network {
     }
 
     fn identity(&self, n: usize, generation: u64) -> Identity {
-        let me = identity(n, generation);
+        let mut me = identity(n, generation);
+        if !self.nats.is_empty() {
+            let port = if self.nats.contains_key(&n) { "udp/7171/quic-v1" } else { "tcp/7171" };
+            me.addresses.push(format!("/ip4/203.0.113.{n}/{port}").parse().unwrap());
+        }
         if self.admins.contains(&n) { as_admin(me) } else { me }
     }
 
@@ -328,7 +348,7 @@ impl Network {
         self.serial += 1;
         self.dials.insert((n, peer), self.serial);
         let reachable = !self.cut.contains(&(n, peer)) && !self.cut.contains(&(peer, n));
-        if self.nodes[peer].has_vanished || !reachable {
+        if self.nodes[peer].has_vanished || !reachable || !self.passes_nat(n, peer) {
             return self.post_failure(n, peer, s(5), DialFailure::TimedOut);
         }
         if self.hosts.core(peer).is_none() {
@@ -339,6 +359,30 @@ impl Network {
         let delay = (0..3).map(|_| self.latency()).sum();
         self.hosts.put(self.now() + delay, peer, Arrival::Dial { from: n });
         self.post_failure(n, peer, s(5), DialFailure::TimedOut);
+    }
+
+    fn passes_nat(&self, from: usize, to: usize) -> bool {
+        match (self.nats.get(&from), self.nats.get(&to)) {
+            (_, None) => true,
+            (Some(Nat::Hard), _) | (_, Some(Nat::Hard)) => false,
+            (_, Some(Nat::Easy)) => self.dials.contains_key(&(to, from)),
+        }
+    }
+
+    fn is_direct(&self, n: usize, peer: usize) -> bool {
+        self.ends.get(&(n, peer)).is_some_and(|connection| !self.relays.contains_key(connection))
+    }
+
+    fn dial_through(&mut self, n: usize, id: NodeId, relays: &[NodeId]) {
+        let peer = self.hosts.host_of(&id).expect("only members are dialled");
+        let mut relays = relays.iter().filter_map(|relay| self.hosts.host_of(relay));
+        if let Some(relay) = relays.find(|relay| self.is_direct(*relay, peer)) {
+            let delay = (0..14).map(|_| self.latency()).sum();
+            self.hosts.put(self.now() + delay, peer, Arrival::Circuit { from: n, relay });
+        }
+        if self.ends.remove(&(n, peer)).is_some() {
+            self.handle(n, Input::Disconnected { peer: id, reason: Lost::Local });
+        }
     }
 
     fn post_failure(&mut self, n: usize, peer: usize, after: Duration, why: DialFailure) {
@@ -377,13 +421,22 @@ impl Network {
             let (peer, why) = (self.id(listener), DialFailure::Denied("evicted".into()));
             return self.handle(dialler, Input::DialFailed { peer, why });
         }
+        self.open(dialler, listener, None);
+    }
+
+    fn open(&mut self, dialler: usize, listener: usize, relay: Option<usize>) {
         self.serial += 1;
         let connection = self.serial;
+        self.relays.extend(relay.map(|relay| (connection, relay)));
         for (end, peer) in [(dialler, listener), (listener, dialler)] {
             let was_open = self.ends.insert((end, peer), connection).is_some();
             if !was_open {
                 let peer = self.id(peer);
                 self.handle(end, Input::Connected { peer });
+            }
+            if !self.nats.is_empty() {
+                let route = relay.map_or(Route::Internet, |relay| Route::Relay(self.id(relay)));
+                self.handle(end, Input::Route { peer: self.id(peer), route });
             }
         }
     }
@@ -403,6 +456,9 @@ impl World for Network {
                 assert!(message.weight() <= lane.frame_bytes_max(), "{lane:?} {message:?}");
                 let Some(peer) = self.hosts.host_of(&to) else { return };
                 let Some(&connection) = self.ends.get(&(n, peer)) else { return };
+                if self.relays.get(&connection).is_some_and(|relay| !self.hosts.runs(*relay)) {
+                    return;
+                }
                 self.frames += 1;
                 self.bytes += message.weight() as u64;
                 if lane != Lane::Bulk && self.hosts.rng().random_bool(self.loss) {
@@ -411,6 +467,7 @@ impl World for Network {
                 self.post(n, peer, lane, Arrival::Frame { from: n, connection, message });
             }
             Output::Dial { peer, .. } => self.dial(n, peer),
+            Output::DialThrough { peer, relays } => self.dial_through(n, peer, &relays),
             Output::Close { peer: id } => {
                 let peer = self.hosts.host_of(&id).expect("only peers are closed");
                 if let Some(connection) = self.ends.remove(&(n, peer)) {
@@ -443,6 +500,11 @@ impl World for Network {
                 }
             }
             Arrival::Dial { from } => self.connect(from, to),
+            Arrival::Circuit { from, relay } => {
+                if self.hosts.runs(from) && self.hosts.runs(relay) && !self.ends.contains_key(&(from, to)) {
+                    self.open(from, to, Some(relay));
+                }
+            }
             Arrival::Ended { peer, connection, reason } => {
                 if self.ends.get(&(to, peer)) == Some(&connection) {
                     self.ends.remove(&(to, peer));

@@ -23,6 +23,7 @@
 //! - **Healing** (`dialing`, `away`): a member that is down is redialled after one second to one minute, and up to ten
 //!   minutes once it is no longer shown. On reconnecting it learns of the verdict and refutes it.
 //! - **Connections** (`mesh`): a full mesh in a small overlay, about 2K + 8 connections per member in a large one.
+//! - **Detours** (`detours`, `routes`): a member behind a NAT is asked to dial at the same time, or is dialled through a relay.
 //! - **Reach calls** (`reach`): an operator's query that asks every member which others it hears.
 //! - **Local stalls** (`ourselves`): a process that didn't run discards the evidence it was collecting, and advertises
 //!   how long it tends to stall.
@@ -67,6 +68,7 @@ mod away;
 mod book;
 mod config;
 mod detector;
+mod detours;
 mod dialing;
 mod enrolment;
 mod estimate;
@@ -90,6 +92,7 @@ mod ranked;
 mod reach;
 mod record;
 mod rings;
+mod routes;
 pub mod rumour;
 mod spacing;
 mod verdicts;
@@ -104,12 +107,13 @@ pub use isolation::Isolation;
 pub use member::{Liveness, Member};
 pub use membership::Membership;
 pub use message::{
-    Ack, Answer, Brief, Call, Claim, Finding, Found, Hello, Hindrance, Message, PARTS_BITS_MAX, Parts, Ping,
-    Purpose, Report, Summary, Unheard, Update, Verdict, Verify,
+    Ack, Answer, Brief, Call, Claim, Finding, Found, Hello, Hindrance, Knock, Message, PARTS_BITS_MAX, Parts,
+    Ping, Purpose, Report, Summary, Unheard, Update, Verdict, Verify,
 };
 pub use pool::RecordPool;
 pub use port::{DialFailure, Input, Lost, Output, Reached, Reply};
 pub use record::{INCARNATION_MAX, Record, RecordError, Standing, Statement};
+pub use routes::Route;
 pub use version::{State, Version};
 
 #[cfg(test)]

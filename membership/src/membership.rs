@@ -99,6 +99,12 @@ impl Core for Membership {
             Input::Connected { peer } => self.on_connected(now, peer),
             Input::Disconnected { peer, reason } => self.on_disconnected(now, peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(now, peer, why),
+            Input::Route { peer, route } => self.on_route(now, peer, route),
+            Input::Moved => self.on_moved(now),
+            Input::Meet { peer, addresses } => {
+                self.on_seed(now, peer, addresses);
+                self.dial_anew(now, peer);
+            }
             Input::Wanted { peer } => self.on_wanted(now, peer),
             Input::Addresses(addresses) => self.on_addresses(now, addresses),
             Input::Tags(tags) => self.on_tags(now, tags),
@@ -167,6 +173,11 @@ impl Membership {
         self.view.iter().filter(|(id, entry)| **id != self.me.id() && entry.is_present()).map(|(id, _)| *id)
     }
 
+    /// Whether a member is alive, and not suspected.
+    pub fn is_alive(&self, id: &NodeId) -> bool {
+        self.view.get(id).is_some_and(|entry| entry.is_present() && entry.version.state == State::Alive)
+    }
+
     /// Peers with an open connection.
     pub fn connected(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.mesh.connected()
@@ -213,6 +224,8 @@ impl Membership {
                 Task::Check(id) => self.detect(now, |d, cx, fx| d.check_suspect(cx, fx, id)),
                 Task::Verified(id) => self.detect(now, |d, cx, fx| d.end_verifications(cx, fx, id)),
                 Task::Dial => self.dial_due(now),
+                Task::Detour(peer) => self.take_detour(now, peer),
+                Task::Relays => self.check_relays(now),
                 Task::Push => self.push(now),
                 Task::Reconcile => self.reconcile_due(now),
                 Task::Housekeeping => self.keep_house(now),
@@ -245,6 +258,7 @@ impl Membership {
             Message::Summary(summary) => self.on_summary(now, from, &summary),
             Message::Parts(parts) => self.on_parts(now, from, parts),
             Message::Notices(notices) => self.learn_notices(now, from, notices),
+            Message::Knock(knock) => self.on_knock(now, from, knock),
             Message::Call(call) => self.on_call(now, from, call),
             Message::Answer(answer) => self.on_answer(now, from, answer),
         }

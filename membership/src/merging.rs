@@ -10,6 +10,7 @@ use crate::evidence::Evidence;
 use crate::membership::Membership;
 use crate::message::{Brief, Claim, Found, Message, Update};
 use crate::record::{Record, RecordError};
+use crate::routes::has_new_public;
 use crate::rumour::{self, OnClaim, OnRecord};
 use crate::version::State;
 use crate::view::{Entry, Unverified};
@@ -127,6 +128,9 @@ impl Membership {
             || known.is_none() && !tags.is_empty();
         let rights = record.grant().rights().clone();
         let has_other_rights = known.is_some_and(|entry| *entry.record.grant().rights() != rights);
+        let addresses = &record.statement().addresses;
+        let has_moved =
+            known.is_some_and(|entry| has_new_public(&entry.record.statement().addresses, addresses));
         let had_namesake = self.view.namesake(&id).is_some() && known.is_some();
         let namesake = self.view.put(record.clone(), None, now);
         self.news.mark(id);
@@ -146,6 +150,9 @@ impl Membership {
             self.detector.note(now, id, Evidence::Alive(incarnation));
             self.event(Event::Alive { id, name: name.clone(), generation, incarnation });
             self.plan_first_dial(now, id);
+        }
+        if has_moved {
+            self.follow_move(now, id);
         }
         if has_other_rights {
             self.event(Event::Granted { id, name: name.clone(), rights });

@@ -12,6 +12,7 @@
 
 use crate::membership::Membership;
 use crate::port::Output;
+use crate::routes::Routes;
 use chinwag_base::limits::CONNECTIONS_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,7 @@ pub(crate) struct Mesh {
     /// Members that we dial besides our subjects.
     neighbours: BTreeSet<NodeId>,
     connections: BTreeMap<NodeId, Connection>,
+    routes: Routes,
     /// When another protocol last needed a connection to this member.
     wanted: BTreeMap<NodeId, Moment>,
     /// When the network last proved to work, apart from frames that were heard; see `isolation`.
@@ -75,6 +77,19 @@ impl Mesh {
         self.connections.contains_key(peer)
     }
 
+    /// Whether a peer is connected without a relay.
+    pub(crate) fn is_direct(&self, peer: &NodeId) -> bool {
+        self.is_connected(peer) && self.routes.relay_of(peer).is_none()
+    }
+
+    pub(crate) fn routes(&self) -> &Routes {
+        &self.routes
+    }
+
+    pub(crate) fn routes_mut(&mut self) -> &mut Routes {
+        &mut self.routes
+    }
+
     /// Peers with an open connection, in id order.
     pub(crate) fn connected(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.connections.keys().copied()
@@ -88,7 +103,7 @@ impl Mesh {
 
 impl Membership {
     /// Whether we dial this member without a request from another protocol.
-    pub(crate) fn is_dialled(&self, peer: &NodeId) -> bool {
+    pub fn is_dialled(&self, peer: &NodeId) -> bool {
         !self.mesh.partial
             || self.detector.subjects().contains(peer)
             || self.mesh.neighbours.contains(peer)
@@ -135,6 +150,9 @@ impl Membership {
 
     /// Closes unused connections that we dialled. The other end closes those that it dialled.
     pub(crate) fn close_unused(&mut self, now: Moment) {
+        self.mesh
+            .routes
+            .retain(|peer| self.mesh.connections.contains_key(peer) || self.view.get(peer).is_some());
         self.mesh.wanted.retain(|_, wanted| now.since(*wanted) < UNUSED_MAX);
         if !self.mesh.partial {
             return;

@@ -41,6 +41,17 @@ pub enum Message {
     Answer(Answer),
     /// Notices of the roll. Gossip lane while they are new, bulk lane to a newly connected peer.
     Notices(Vec<Arc<Notice>>),
+    /// Asks a member to dial the sender. Probe lane.
+    Knock(Knock),
+}
+
+/// A request for a dial. It has no addresses: only those of a signed record are dialled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Knock {
+    /// The member that is dialling.
+    pub from: NodeId,
+    /// The member that should dial it too.
+    pub to: NodeId,
 }
 
 /// The reason for a ping.
@@ -325,6 +336,7 @@ impl Message {
             Message::Notices(_) => 10,
             Message::Verify(verify) => 64 + subject(&verify.subject),
             Message::Finding(finding) => 128 + subject(&finding.subject),
+            Message::Knock(knock) => 192 + (subject(&knock.from) ^ subject(&knock.to)),
         }
     }
 
@@ -342,6 +354,7 @@ impl Message {
             Message::Summary(summary) => 6 + 19 + 9 * summary.parts.len(),
             Message::Notices(notices) => 4 + notices.iter().map(|notice| notice.weight()).sum::<usize>(),
             Message::Call(_) => 1 + 32 + 9,
+            Message::Knock(_) => 1 + 32 + 32,
             Message::Answer(answer) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * answer.report.unheard.len() + 5,
             Message::Parts(parts) => 10 + 3 * parts.parts.len() + BRIEF_BYTES * parts.members.len(),
         }
@@ -354,7 +367,11 @@ impl Message {
             | Message::Ack(Ack { news, .. })
             | Message::News(news)
             | Message::View(news) => news.len() <= UPDATES_PER_FRAME_MAX,
-            Message::Verify(_) | Message::Finding(_) | Message::Hello(_) | Message::Call(_) => true,
+            Message::Verify(_)
+            | Message::Finding(_)
+            | Message::Hello(_)
+            | Message::Call(_)
+            | Message::Knock(_) => true,
             Message::Answer(answer) => answer.report.unheard.len() <= UNHEARD_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
             Message::Notices(notices) => notices.len() <= NOTICES_PER_FRAME_MAX,

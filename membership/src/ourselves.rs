@@ -9,6 +9,7 @@ use crate::membership::{HOUSEKEEPING, Membership};
 use crate::message::{Message, Update};
 use crate::random;
 use crate::record::{Record, Standing};
+use crate::routes::has_new_public;
 use crate::rumour::{self, OnSelf};
 use crate::version::Version;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -162,6 +163,9 @@ impl Membership {
     pub(crate) fn on_addresses(&mut self, now: Moment, mut addresses: Vec<Address>) {
         addresses.truncate(ADDRESSES_MAX);
         if addresses != self.me.identity.addresses && !self.me.has_left() {
+            if has_new_public(&self.me.identity.addresses, &addresses) {
+                self.mesh.routes_mut().restart_detours();
+            }
             self.me.identity.addresses = addresses;
             self.sign_anew(now);
         }
@@ -276,6 +280,7 @@ impl Membership {
             self.advertise(now);
         }
         self.look_at_orders(now);
+        self.want_assigned_relays(now, &self.me.id());
         self.close_unused(now);
         self.agenda.set(Task::Housekeeping, now + HOUSEKEEPING);
     }

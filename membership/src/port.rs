@@ -4,6 +4,7 @@ use crate::event::Event;
 use crate::forgetting::ForgetError;
 use crate::message::{Message, Report};
 use crate::record::Record;
+use crate::routes::Route;
 use chinwag_base::{Address, Lane, NodeId, Notice, RequestId, Tags, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,6 +32,15 @@ pub enum Input {
         /// The member.
         peer: NodeId,
     },
+    /// The route of a connection: after `Connected`, and when another connection takes over. [`Route::Near`] until then.
+    Route {
+        /// The member.
+        peer: NodeId,
+        /// The route.
+        route: Route,
+    },
+    /// A network interface of this machine has gained or lost an address.
+    Moved,
     /// The last connection to this member closed.
     Disconnected {
         /// The member.
@@ -58,6 +68,13 @@ pub enum Input {
     /// A peer to dial, from an invite or from discovery.
     Seed {
         /// The peer.
+        peer: NodeId,
+        /// Its addresses.
+        addresses: Vec<Address>,
+    },
+    /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
+    Meet {
+        /// The member.
         peer: NodeId,
         /// Its addresses.
         addresses: Vec<Address>,
@@ -96,7 +113,8 @@ pub enum Lost {
     Closed,
     /// It timed out.
     TimedOut,
-    /// This node closed it: on [`Output::Close`], over a limit, or in favour of another connection to the same peer.
+    /// This node closed it: on [`Output::Close`], over a limit, or in favour of another connection to the same peer. Or it
+    /// went through a relay, so that its end proves nothing about the peer.
     Local,
 }
 
@@ -145,12 +163,21 @@ pub enum Output {
         /// The frame.
         message: Message,
     },
-    /// Open a connection. The driver answers with exactly one `Connected` or `DialFailed`.
+    /// Open a direct connection, in place of a running dial to other addresses. The driver answers with `Connected` or
+    /// `DialFailed`; if the member is connected through a relay, with `Route` or not at all.
     Dial {
         /// The member.
         peer: NodeId,
         /// Its addresses, best first.
         addresses: Vec<Address>,
+    },
+    /// Open a connection through the first of these relays that reaches the member, in place of a relayed one that exists.
+    /// Answered by `Connected`, or not at all.
+    DialThrough {
+        /// The member.
+        peer: NodeId,
+        /// Directly connected members, best first.
+        relays: Vec<NodeId>,
     },
     /// Close all connections to a member that is down, has left, or isn't needed.
     Close {

@@ -135,6 +135,14 @@ pub enum Output {
         /// Its addresses, best first.
         addresses: Vec<Address>,
     },
+    /// Open a connection through the first of these relays that reaches the member, in place of a relayed one that exists.
+    /// Answered by `Connected`, or not at all.
+    DialThrough {
+        /// The member.
+        peer: NodeId,
+        /// Directly connected members, best first.
+        relays: Vec<NodeId>,
+    },
     /// Close all connections to a peer.
     Close {
         /// The peer.

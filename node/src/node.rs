@@ -276,6 +276,7 @@ impl Node {
         self.outputs.push_back(match output {
             From::Send { to, lane, message } => send(to, lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
+            From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
             From::Remember(record) => Output::Remember(record),
             From::Forget(id) => Output::Forget(id),

@@ -1,4 +1,7 @@
 //! Verification: probing a subject for another member's investigation, over our own path.
+//!
+//! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the relay answers;
+//! otherwise one failed relay would convict all members behind it.
 
 use super::{Context, Detector, Effects, Step};
 use crate::agenda::{Agenda, Task};
@@ -16,6 +19,7 @@ const DIAL_RTOS: u32 = 5;
 pub(super) struct Verification {
     asker: NodeId,
     nonce: u64,
+    asked: Moment,
     deadline: Moment,
 }
 
@@ -40,10 +44,15 @@ impl Detector {
         let rto = self.rto(cx.config, &subject);
         let deadline = cx.now + if cx.mesh.is_connected(&subject) { rto } else { rto * DIAL_RTOS };
         let waiting = self.verifications.entry(subject).or_default();
+        // No failed dial ends the verification of a relayed subject, so a repeated request must not postpone its deadline.
+        let earlier =
+            waiting.iter().find(|v| v.asker == from && cx.mesh.routes().relay_of(&subject).is_some());
+        let (asked, deadline) = earlier.map_or((cx.now, deadline), |v| (v.asked, v.deadline));
         waiting.retain(|v| v.asker != from);
-        waiting.push(Verification { asker: from, nonce, deadline });
+        waiting.push(Verification { asker: from, nonce, asked, deadline });
         fx.agenda.set_earlier(Task::Verified(subject), deadline);
         fx.steps.push(Step::Probe(subject, Purpose::Check));
+        fx.steps.extend(cx.mesh.routes().relay_of(&subject).map(|relay| Step::Probe(relay, Purpose::Check)));
     }
 
     /// Whether our own probe failed just now and the connection was closed for it, so that a new probe would have to
@@ -59,12 +68,22 @@ impl Detector {
     /// Handles the time-out of verifications.
     pub(crate) fn end_verifications(&mut self, cx: &Context, fx: &mut Effects, subject: NodeId) {
         let Some(waiting) = self.verifications.remove(&subject) else { return };
-        let (over, open): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|v| v.deadline <= cx.now);
+        let (mut over, open): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|v| v.deadline <= cx.now);
         if let Some(next) = open.iter().map(|v| v.deadline).min() {
             self.verifications.insert(subject, open);
             fx.agenda.set(Task::Verified(subject), next);
         }
+        if let Some(relay) = cx.mesh.routes().relay_of(&subject) {
+            over.retain(|v| cx.mesh.is_direct(&relay) && self.has_acked_since(&relay, v.asked));
+        }
         report(fx, subject, over, Found::Silent);
+    }
+
+    /// Whether a peer has answered the ping that was sent at that time. Any other frame may have been under way for longer.
+    fn has_acked_since(&self, peer: &NodeId, asked: Moment) -> bool {
+        self.links.get(peer).is_some_and(|link| {
+            link.heard > Some(asked) && link.unanswered.iter().all(|(_, sent)| *sent > asked)
+        })
     }
 
     /// Sends the finding to all members that asked for it.

@@ -7,4 +7,5 @@ mod faults;
 mod forgetting;
 mod hostility;
 mod isolation;
+mod nat;
 mod scale;

@@ -434,6 +434,7 @@ impl World {
                 let blob = Ok(self.blobs.get(&id).cloned());
                 self.answer(Dht::Loaded { load, blob }, Dht::Loaded { load, blob: Err("unreadable".into()) })
             }
+            Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
                 closed.then_some(Input::Disconnected { peer, reason: Lost::Local })

@@ -25,6 +25,7 @@ pub enum Line {
 pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static str> {
     Some(match wire::decode(lane, bytes).ok()? {
         Frame::Membership(message) => match message {
+            Membership::Knock(_) => "knock",
             Membership::Ping(_) => "ping",
             Membership::Ack(_) => "ack",
             Membership::Verify(_) => "verify",
@@ -79,6 +80,7 @@ fn name(world: &World, id: &NodeId) -> String {
 fn of_frame(world: &World, frame: &Frame) -> String {
     match frame {
         Frame::Membership(message) => match message {
+            Membership::Knock(_) => "knock".into(),
             Membership::Ping(ping) => format!("ping {}", ping.sequence),
             Membership::Ack(ack) => format!("ack {}", ack.sequence),
             Membership::Verify(verify) => format!("verify {}", name(world, &verify.subject)),

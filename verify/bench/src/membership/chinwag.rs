@@ -263,6 +263,7 @@ impl chinwag_world::World for Chinwag {
         match output {
             Output::Send { to, lane, message } => self.send(n, to, lane, message),
             Output::Dial { peer, .. } => self.dial(n, peer),
+            Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => self.close(n, peer),
             Output::Event(event) => self.note(n, &event),
             Output::Remember(_)

@@ -66,6 +66,7 @@ impl World {
             }
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
+            E::Knocked { .. } => self.count("knocks"),
             E::Denied { .. } => self.count("denied"),
             E::Diverged { .. } => self.count("view_reconciliations"),
         }

@@ -547,6 +547,7 @@ impl World {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
             Output::Dial { peer, .. } => self.dial(host, peer),
+            Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.note_replaced(host, &replaced);
