@@ -112,7 +112,7 @@ pub use history::{
 };
 pub use index::{Endpoint, Index};
 pub use lab::LabCut;
-pub use member::{Member, MemberState, Members};
+pub use member::{Member, MemberState, Members, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, LeaveReply, Overlay,
     StopRequest, Through,
@@ -120,6 +120,8 @@ pub use overlay::{
 pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};
 pub use schema::{Schema, from_json, to_json};
 pub use snapshot::SnapshotTaken;
-pub use status::{Coming, Counts, Gossip, Health, InStep, OpenDoor, Phi, Problem, Status, Version};
+pub use status::{
+    Coming, Counts, Gossip, Health, InStep, OpenDoor, Phi, Problem, ReachKind, Reachability, Status, Version,
+};
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{Condition, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest};

@@ -40,6 +40,16 @@ impl fmt::Display for MemberState {
     }
 }
 
+/// How a member is connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Via {
+    /// Without a relay.
+    Direct,
+    /// Through another member.
+    Relay,
+}
+
 /// One member. What this daemon does not measure itself is null.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Member {
@@ -76,6 +86,11 @@ pub struct Member {
     /// The address that its connection uses. Without a connection, the one that most likely leads there from this machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Address>,
+    /// How it is connected; null if it isn't.
+    pub via: Option<Via>,
+    /// The name of the member that relays its connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<String>,
     /// All addresses that it announces, the most useful from this machine first.
     pub addresses: Vec<Address>,
     /// Its tags.

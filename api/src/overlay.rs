@@ -81,6 +81,9 @@ pub struct InviteReply {
     pub expires_in_s: u64,
     /// Where the token says that the inviter listens.
     pub addresses: Vec<Address>,
+    /// Live admins with a public address, whose invites work from anywhere.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_admins: Vec<String>,
 }
 
 /// `POST /v1/join`.

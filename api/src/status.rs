@@ -66,6 +66,9 @@ pub struct Status {
     pub dht: Option<DhtStatus>,
     /// Where it listens for members.
     pub addresses: Vec<Address>,
+    /// How other networks reach it; left out if it listens on loopback only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reach: Option<Reachability>,
     /// The open door, if it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub door: Option<OpenDoor>,
@@ -73,6 +76,33 @@ pub struct Status {
     pub socket: PathBuf,
     /// The data directory.
     pub data: PathBuf,
+}
+
+/// How a daemon is reached from other networks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reachability {
+    /// For programs.
+    pub kind: ReachKind,
+    /// For people, with the members that need a relay.
+    pub message: String,
+}
+
+/// What is between a daemon and the internet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReachKind {
+    /// It has a public or forwarded address, and a member has connected from the internet.
+    Open,
+    /// It has such an address, and no member has connected yet.
+    Public,
+    /// A NAT or firewall that opens when both members dial.
+    EasyNat,
+    /// A NAT that changes ports.
+    HardNat,
+    /// All its connections across the internet use TCP.
+    NoUdp,
+    /// Unknown: no member is connected across the internet.
+    Local,
 }
 
 /// The open door, where programs that are not members use the DHT.

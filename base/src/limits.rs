@@ -171,8 +171,14 @@ pub const ADMISSION_LINGER_MS: u64 = 1_000;
 pub const CONNECTIONS_MAX: usize = 512;
 /// Established connections opened by peers. The rest is reserved for members that this node needs to dial.
 pub const CONNECTIONS_INBOUND_MAX: usize = CONNECTIONS_MAX - CONNECTIONS_MAX / 8;
-/// Established connections per peer: two dialled at the same time, until one is chosen.
-pub const CONNECTIONS_PER_PEER_MAX: usize = 3;
+/// Established connections per peer: both ends dial at the same time, directly and through a relay, until one is chosen.
+pub const CONNECTIONS_PER_PEER_MAX: usize = 5;
+/// Circuits that one member relays: all pairs of 23 members. Each takes 128 KiB of buffers.
+pub const CIRCUITS_MAX: usize = 256;
+/// Circuits that each end may open on one QUIC connection, so that one member can't take all of a relay.
+pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
+/// The same on TCP. Fewer, because each substream that Yamux allows lets a stranger fill 256 KiB before admission.
+pub const CIRCUITS_PER_TCP_MAX: usize = 8;
 /// Gossip frames queued for a slow peer; the oldest is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;
 /// Bytes of gossip frames queued for a slow peer.

@@ -739,10 +739,12 @@ async fn an_invite_is_a_command_to_type() {
         expires_unix_ms: 1,
         expires_in_s: 600,
         addresses: vec!["/ip4/192.168.1.20/tcp/7171".parse().unwrap()],
+        open_admins: vec!["ada".into()],
     };
     let world = World::of(move |_| Says::yes(&reply));
     let told = world.chinwag(&["invite", "--expires", "10m"]).await;
-    let err = "Good for one use within 10m00s, as member. Type this on the other machine:\n";
+    let err = "Good for one use within 10m00s, as member. Type this on the other machine:\n\
+               Works on this network only. For elsewhere, run `chinwag invite` on ada.\n";
     assert_eq!(told, ran(0, "  chinwag join cw2home-X\n", err));
     assert_eq!(world.fakes[0].asked()[0].body, r#"{"uses":1,"expires_s":600,"role":"member"}"#);
 }

@@ -8,6 +8,7 @@ use crate::amount;
 use crate::home::{self, Home};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, text_file};
+use chinwag_base::address::Network;
 use chinwag_base::{Address, Invite, Name, OverlayName, Tag, Tags};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
@@ -59,6 +60,20 @@ pub struct DaemonArgs {
     /// The same as --mdns off
     #[arg(long)]
     pub no_mdns: bool,
+    /// Announce this address too, because it is forwarded to this machine: IP, IP:PORT or a multiaddr; may be repeated
+    /// [default: none; the port of --listen, or 7171]
+    #[arg(long, value_name = "ADDR", env = "CHINWAG_ANNOUNCE", value_delimiter = ',')]
+    pub announce: Vec<Announce>,
+    /// Don't relay for members that can't connect to each other
+    #[arg(long)]
+    pub no_relay: bool,
+    /// Don't ask the router to forward a port (PCP, NAT-PMP, UPnP) when a member has no direct connection
+    #[arg(long)]
+    pub no_port_mapping: bool,
+    /// Find members that have moved through the BitTorrent DHT: mainline for the public one, or HOST:PORT,… of nodes of
+    /// another one [default: none]
+    #[arg(long, value_name = "PLACE", env = "CHINWAG_MEET")]
+    pub meet: Option<Meet>,
     /// Keep this much history for members that are away; a member that lacks more gets whole values [default: 32MiB]
     #[arg(long, value_name = "BYTES", env = "CHINWAG_HISTORY_MAX", value_parser = amount::history_max)]
     pub history_max: Option<usize>,
@@ -137,6 +152,13 @@ pub enum Listen {
     One(Address),
 }
 
+impl Listen {
+    fn socket(self) -> SocketAddr {
+        let (Listen::Both(socket) | Listen::One(Address { socket, .. })) = self;
+        socket
+    }
+}
+
 impl FromStr for Listen {
     type Err = String;
     fn from_str(s: &str) -> Result<Self, String> {
@@ -184,6 +206,68 @@ impl<'de> Deserialize<'de> for Open {
     }
 }
 
+/// An address that a router or a cloud forwards to this machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Announce(pub Listen);
+
+impl FromStr for Announce {
+    type Err = String;
+    fn from_str(s: &str) -> Result<Self, String> {
+        let usable = at_an_ip(s, 0).filter(|at| Network::of(at.socket().ip()) < Network::Loopback);
+        usable
+            .map(Announce)
+            .ok_or_else(|| "expected an IP address that other machines can dial, such as 203.0.113.10".into())
+    }
+}
+
+impl Announce {
+    /// The address, with the port of the first listener if it names none.
+    fn with_port_of(mut self, listen: &[Listen]) -> Listen {
+        let (Listen::Both(socket) | Listen::One(Address { socket, .. })) = &mut self.0;
+        let mut ports = [socket.port()].into_iter().chain(listen.iter().map(|at| at.socket().port()));
+        socket.set_port(ports.find(|port| *port != 0).unwrap_or(PORT));
+        self.0
+    }
+}
+
+impl<'de> Deserialize<'de> for Announce {
+    fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        String::deserialize(d)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+/// The BitTorrent DHT that serves as a meeting place.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Meet {
+    /// The public one.
+    Mainline,
+    /// The one of these nodes, each as `HOST:PORT`.
+    At(Vec<String>),
+}
+
+impl FromStr for Meet {
+    type Err = String;
+    fn from_str(s: &str) -> Result<Self, String> {
+        let is_node = |node: &str| {
+            node.split_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+        };
+        match s {
+            "mainline" => Ok(Meet::Mainline),
+            _ if s.split(',').all(is_node) => Ok(Meet::At(s.split(',').map(Into::into).collect())),
+            _ => {
+                Err("expected mainline, or HOST:PORT of nodes of a BitTorrent DHT, separated by commas"
+                    .into())
+            }
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Meet {
+    fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        String::deserialize(d)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
 /// Where an invite comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinBy {
@@ -220,6 +304,14 @@ pub struct Config {
     /// Find members on the local network, and be found there. Nothing is sent without an overlay, or by a daemon that
     /// listens on loopback only.
     pub mdns: bool,
+    /// Addresses that are forwarded to this machine.
+    pub announce: Vec<Listen>,
+    /// Relay for members that can't connect to each other.
+    pub relay: bool,
+    /// Ask the router for a port mapping when a member in another network has no direct connection.
+    pub port_mapping: bool,
+    /// Where to look for members that have moved.
+    pub meet: Option<Meet>,
     /// Take a snapshot of all keys once a day.
     pub snapshots: bool,
     /// Bytes of the log of writes that are kept for members that lack them.
@@ -249,6 +341,10 @@ impl Config {
             tags: Tags::new(),
             on_member: None,
             mdns: true,
+            announce: Vec::new(),
+            relay: true,
+            port_mapping: true,
+            meet: None,
             snapshots: true,
             history_max: gossip.log_bytes_max,
             checkpoint_every: gossip.checkpoint_rows,
@@ -274,10 +370,12 @@ impl Config {
         };
         let name = args.name.clone().or(file.name).or_else(|| Home::peek(&data).last_name());
         let default = Config::new(data, name.unwrap_or_else(home::default_name));
-        let listen = Some(args.listen.clone()).filter(|listen| !listen.is_empty()).or(file.listen);
+        let listen =
+            Some(args.listen.clone()).filter(|listen| !listen.is_empty()).or(file.listen).unwrap_or_default();
         let open = Some(args.open.clone()).filter(|open| !open.is_empty()).or(file.open);
+        let announce = Some(args.announce.clone()).filter(|announce| !announce.is_empty()).or(file.announce);
         let config = Config {
-            listen: listen.unwrap_or_default(),
+            listen: listen.clone(),
             open: open.unwrap_or_default().into_iter().map(|Open(listen)| listen).collect(),
             join: args.join.as_deref().map(JoinBy::parse).transpose()?,
             init: args.init.clone(),
@@ -287,6 +385,10 @@ impl Config {
             on_member: args.on_member.clone().or(file.on_member).filter(|command| !command.trim().is_empty()),
             mdns: !args.no_mdns
                 && args.mdns.map_or(file.mdns.unwrap_or(default.mdns), |mdns| mdns == Switch::On),
+            announce: announce.unwrap_or_default().into_iter().map(|at| at.with_port_of(&listen)).collect(),
+            relay: !args.no_relay && file.relay.unwrap_or(default.relay),
+            port_mapping: !args.no_port_mapping && file.port_mapping.unwrap_or(default.port_mapping),
+            meet: args.meet.clone().or(file.meet),
             snapshots: args
                 .snapshots
                 .map_or(file.snapshots.unwrap_or(true), |snapshots| snapshots == Switch::On),
@@ -360,6 +462,10 @@ pub(crate) struct File {
     tags: Option<Tags>,
     on_member: Option<String>,
     mdns: Option<bool>,
+    announce: Option<Vec<Announce>>,
+    relay: Option<bool>,
+    port_mapping: Option<bool>,
+    meet: Option<Meet>,
     snapshots: Option<bool>,
     #[serde(default, deserialize_with = "amount::history_max_in_file")]
     history_max: Option<usize>,
@@ -421,6 +527,18 @@ mod tests {
         std::fs::write(dir.path().join("config.toml"), text).unwrap();
         let args = DaemonArgs { data: Some(dir.path().to_owned()), ..args };
         Config::from_args(&args).map(|(config, _)| config).map_err(|e| e.to_string())
+    }
+
+    #[test]
+    fn an_announced_address_takes_the_listening_port_unless_it_has_one() {
+        let port = |announce: &str, listen: &str| {
+            announce.parse::<Announce>().unwrap().with_port_of(&[listen.parse().unwrap()]).socket().port()
+        };
+        assert_eq!(
+            [port("203.0.113.10", "443"), port("203.0.113.10:80", "443"), port("203.0.113.10", "0")],
+            [443, 80, PORT]
+        );
+        assert!(["example.org", "0.0.0.0", "127.0.0.1"].iter().all(|bad| bad.parse::<Announce>().is_err()));
     }
 
     #[test]

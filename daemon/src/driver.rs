@@ -6,11 +6,12 @@
 use crate::admit::Door;
 use crate::budgets::Budgets;
 use crate::clock;
-use crate::gauges::{Connected, Gauges};
+use crate::gauges::Gauges;
 use crate::health::Progress;
 use crate::history::Recorder;
 use crate::lock;
-use crate::network::{DialFailure, DisconnectReason, Happening, Inbox, Network, SendError};
+use crate::nat::Mapper;
+use crate::network::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::observe::{Observer, Row};
 use crate::records::{RecordStorage, RecordsStored};
 use crate::storage::{Compacted, Snapshot, Storage, Stored};
@@ -19,7 +20,7 @@ use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Address, Core, Digest, Grant, Lane, Moment, NodeId, Notice, RequestId};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
-use chinwag_membership::{Input as Membership, Lost};
+use chinwag_membership::{Input as Membership, Lost, Route};
 use chinwag_node::{Input, Node, Output, Reply};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -98,6 +99,7 @@ pub(crate) enum Stopped {
 pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) network: Option<(Network, Inbox)>,
+    pub(crate) mapper: Option<Mapper>,
     pub(crate) storage: Storage,
     pub(crate) door: Door,
     pub(crate) stored: mpsc::UnboundedReceiver<Stored>,
@@ -153,6 +155,7 @@ impl Driver {
                 lock(&self.gauges).sample(now);
                 self.recorder.look(now, clock::wall(), &self.node);
                 self.cancel_abandoned(now);
+                self.announce(now);
                 next_wall = now + WALL_EVERY;
             }
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
@@ -198,6 +201,9 @@ impl Driver {
     async fn stop(self, stopped: Stopped) -> Stopped {
         if let Some((network, _)) = self.network {
             network.shutdown().await;
+        }
+        if let Some(mapper) = self.mapper {
+            mapper.stop().await;
         }
         // Nothing comes after this: what the node had to keep has been handed over.
         self.storage.close();
@@ -309,27 +315,38 @@ impl Driver {
                     }
                 }
             }
-            Happening::Connected { peer, address, dialled, grant, rights } => {
-                let connected = Connected { address, dialled };
-                lock(&self.gauges).connections.insert(peer, connected);
-                let row = Row::new(Level::Debug, "connection.opened")
-                    .with("peer", self.observer.name(&peer))
-                    .with("address", address.to_string())
-                    .with("dialled", dialled);
-                self.observer.tell(clock::wall(), row, None);
+            Happening::Connected { peer, path, grant, rights } => {
+                self.log_path("connection.opened", peer, path);
                 self.handle(now, Input::Connected { peer, rights });
+                self.take_path(now, peer, path);
                 self.turn.shown.insert(peer, grant);
                 // It was admitted before the lanes were open, and may be evicted since.
                 self.close_evicted();
             }
+            Happening::Rerouted { peer, path } => {
+                self.log_path("connection.replaced", peer, path);
+                self.take_path(now, peer, path);
+            }
+            Happening::Seen { by, at } => {
+                lock(&self.gauges).exposure.sight(now, by, at);
+                self.announce(now);
+            }
+            Happening::Moved => {
+                self.observer.tell(clock::wall(), Row::new(Level::Info, "network.changed"), None);
+                self.mapper.iter().for_each(Mapper::on_moved);
+                self.handle(now, Membership::Moved);
+            }
             Happening::Disconnected { peer, reason } => {
-                lock(&self.gauges).connections.remove(&peer);
+                let path = lock(&self.gauges).connections.remove(&peer);
                 self.turn.shown.remove(&peer);
                 let row = Row::new(Level::Debug, "connection.closed")
                     .with("peer", self.observer.name(&peer))
                     .with("reason", reason.to_string());
                 self.observer.tell(clock::wall(), row, None);
-                self.handle(now, Input::Disconnected { peer, reason: lost(&reason) });
+                // The relay may have ended it. If the peer has, the relay notices that by its own connection.
+                let reason =
+                    if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
+                self.handle(now, Input::Disconnected { peer, reason });
             }
             Happening::DialFailed { peer, why } => {
                 if let DialFailure::Evicted(eviction) = &why {
@@ -340,7 +357,8 @@ impl Driver {
             }
             Happening::Listening(addresses) => {
                 self.addresses.send_replace(addresses.clone());
-                self.handle(now, Membership::Addresses(addresses));
+                lock(&self.gauges).exposure.listen(addresses);
+                self.announce(now);
             }
             Happening::Refused { address, peer, why } => {
                 let mut row = Row::new(Level::Warn, "grant.refused").with("why", why.to_string());
@@ -353,6 +371,38 @@ impl Driver {
                 self.observer.tell(clock::wall(), row, None);
             }
         }
+    }
+
+    fn log_path(&mut self, event: &'static str, peer: NodeId, path: Path) {
+        let mut row = Row::new(Level::Debug, event).with("peer", self.observer.name(&peer));
+        if let Some(address) = path.address {
+            row = row.with("address", address.to_string());
+        }
+        if let Route::Relay(relay) = path.route {
+            row = row.with("relay", self.observer.name(&relay));
+        }
+        self.observer.tell(clock::wall(), row.with("dialled", path.dialled), None);
+    }
+
+    fn take_path(&mut self, now: Moment, peer: NodeId, path: Path) {
+        lock(&self.gauges).connections.insert(peer, path);
+        if path.route == Route::Internet && !path.dialled {
+            lock(&self.gauges).exposure.reach();
+        }
+        self.handle(now, Membership::Route { peer, route: path.route });
+    }
+
+    /// Brings the addresses in our record up to date.
+    fn announce(&mut self, now: Moment) {
+        let addresses = {
+            let (membership, exposure) = (self.node.membership(), &mut lock(&self.gauges).exposure);
+            exposure.update(now, |peer| membership.route(peer) == Some(Route::Internet));
+            if let Some(mapper) = &mut self.mapper {
+                mapper.follow(now, membership, exposure);
+            }
+            exposure.addresses()
+        };
+        self.handle(now, Membership::Addresses(addresses));
     }
 
     fn stored(&mut self, stored: Stored) {
@@ -474,7 +524,11 @@ impl Driver {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(to, lane, slot, bytes),
             Output::Dial { peer, addresses } => self.dial(peer, addresses),
-            Output::DialThrough { .. } => unreachable!("the driver reports no route"),
+            Output::DialThrough { peer, relays } => {
+                if let Some((network, _)) = &self.network {
+                    network.dial_through(peer, relays);
+                }
+            }
             Output::Close { peer } => {
                 if let Some((network, _)) = &self.network {
                     network.close(peer);
@@ -584,9 +638,11 @@ fn lost(reason: &DisconnectReason) -> Lost {
         DisconnectReason::Reset => Lost::Reset,
         DisconnectReason::ClosedByPeer => Lost::Closed,
         DisconnectReason::TimedOut => Lost::TimedOut,
-        DisconnectReason::ClosedByUs | DisconnectReason::Superseded | DisconnectReason::Misbehaved(_) => {
-            Lost::Local
-        }
+        DisconnectReason::ClosedByUs
+        | DisconnectReason::Superseded
+        | DisconnectReason::Moved
+        | DisconnectReason::RelayLost
+        | DisconnectReason::Misbehaved(_) => Lost::Local,
     }
 }
 

@@ -14,6 +14,8 @@ use crate::home::{Home, Papers};
 use crate::kad::{self, Records, Teller};
 use crate::listeners::Listeners;
 use crate::lock;
+use crate::nat::meeting::Meeting;
+use crate::nat::{Exposure, Mapper};
 use crate::network::{self, Clocks, Network, NetworkConfig, NetworkError};
 use crate::observe::{Observer, Row};
 use crate::records::{self, OverlayShelf, RecordStorage};
@@ -159,12 +161,20 @@ impl Engine {
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
         let gauges = Arc::new(Mutex::new(Gauges::default()));
+        lock(&gauges).exposure =
+            Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());
+        let maps_ports = network.is_some() && config.port_mapping && !config.lab;
+        let mapper = maps_ports.then(|| Mapper::start(gauges.clone(), teller(&commands)));
+        if let Some(place) = &config.meet {
+            Meeting::start(place.clone(), keypair.clone(), gauges.clone(), &commands);
+        }
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driving = Progress::default();
         let driver = Driver {
             node,
             network: network.clone().zip(inbox),
+            mapper,
             storage: storage.clone(),
             door: door.clone(),
             stored,
@@ -472,6 +482,7 @@ async fn listen(
             admission: Arc::new(door.clone()),
             records: served.clone(),
             verifier: verifier.clone(),
+            relays: config.relay,
         };
         match network::start(network).await {
             Ok(started) => return Ok(started),

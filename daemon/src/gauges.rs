@@ -1,6 +1,8 @@
 //! Traffic and faults, for the API.
 
-use chinwag_base::{Address, Moment, NodeId};
+use crate::nat::Exposure;
+use crate::network::Path;
+use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Traffic, connections and storage faults, for the API.
@@ -18,22 +20,15 @@ pub(crate) struct Gauges {
     /// Per second over the last few seconds: rounds, bytes in, bytes out.
     pub(crate) rates: Option<[f64; 3]>,
     /// How each connected peer is connected.
-    pub(crate) connections: BTreeMap<NodeId, Connected>,
+    pub(crate) connections: BTreeMap<NodeId, Path>,
+    /// How this machine is reached from the internet.
+    pub(crate) exposure: Exposure,
     /// Exchanges of state that timed out since the last complete one, by peer. Only members have exchanges, so it is
     /// bounded as they are.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,
     samples: Vec<(Moment, [u64; 3])>,
-}
-
-/// How a peer is connected.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Connected {
-    /// Its address, as we see it.
-    pub(crate) address: Address,
-    /// Whether we dialled.
-    pub(crate) dialled: bool,
 }
 
 /// Samples that rates are taken over.

@@ -5,25 +5,19 @@
 //! out, since no other machine reaches them. IPv6 addresses are 26 characters long in a token, so they are listed only where
 //! there is no IPv4 address.
 
+use crate::network::source_for;
 use chinwag_base::Address;
 use chinwag_base::address::Network;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// IP addresses in one invite.
 const IPS_MAX: usize = 3;
 /// An address that is no machine's (RFC 5737). Only the system's choice of a source address for it matters.
-const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
+const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 /// The addresses for an invite, of those that the daemon listens on.
 pub(crate) fn addresses_to_print(listening: &[Address]) -> Vec<Address> {
-    choose(listening, default_source())
-}
-
-/// The address from which this machine sends to other networks. Nothing is sent to find out.
-fn default_source() -> Option<IpAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect(ELSEWHERE).ok()?;
-    socket.local_addr().ok().map(|address: SocketAddr| address.ip())
+    choose(listening, source_for(ELSEWHERE.into()))
 }
 
 fn choose(listening: &[Address], default: Option<IpAddr>) -> Vec<Address> {

@@ -45,6 +45,7 @@ mod latest;
 mod listeners;
 pub mod log;
 mod names;
+mod nat;
 pub mod network;
 mod observe;
 mod process;

@@ -15,10 +15,12 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The marks of blocks that are not run, and how many blocks have each. Whoever adds one counts it here.
-const NOT_RUN: [(&str, usize); 10] = [
+const NOT_RUN: [(&str, usize); 12] = [
     ("not run: it builds the programs that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
+    ("not run: it needs a public address", 1),
     ("not run: it needs docker", 2),
+    ("not run: it needs several networks", 1),
     ("not run: it needs systemd", 1),
     ("not run: it teaches the reader's own shell", 1),
     ("not run: it would need a malicious member", 1),

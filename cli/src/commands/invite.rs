@@ -84,6 +84,12 @@ impl InviteArgs {
         }
         if reply.addresses.iter().all(|a| a.is_loopback()) {
             context.out.say("This daemon listens on loopback only, so only this machine can join by it.")?;
+        } else if !reply.addresses.iter().any(|a| a.is_public()) {
+            let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
+            context.out.say(&format!(
+                "Works on this network only. For elsewhere, run `chinwag invite` on {}.",
+                printable(admin)
+            ))?;
         }
         Ok(Exit::Yes)
     }

@@ -8,7 +8,8 @@ use chinwag_base::key::printable;
 /// Show the members and the state of each
 ///
 /// The daemon that answers comes first, with an asterisk. A dash stands for a value that it does not measure. A column HEALTH
-/// appears while a member reports a problem with itself, such as a full disk. With --state or --tag the exit status is 1
+/// appears while a member reports a problem with itself, such as a full disk. In an overlay across the internet, VIA names the relay
+/// of each connection. With --state or --tag the exit status is 1
 /// if no member matches.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MembersArgs {
@@ -55,7 +56,7 @@ impl From<MemberState> for StateName {
 /// The heading of a column, its side, and its text for a member.
 type Column = (&'static str, Side, fn(&Member) -> String);
 
-const COLUMNS: [Column; 14] = [
+const COLUMNS: [Column; 15] = [
     ("NAME", Side::Left, |m| format!("{}{}", printable(&m.name), if m.is_self { " *" } else { "" })),
     ("STATE", Side::Left, |m| format!("{}{}", m.state, if m.unverified { " ?" } else { "" })),
     ("HEALTH", Side::Left, |m| printable(m.health.as_deref().unwrap_or_default()).replace('_', " ")),
@@ -65,6 +66,9 @@ const COLUMNS: [Column; 14] = [
     ("HEARD", Side::Right, |m| or_unknown(m.heard_ms.map(|ms| text::time_ms(ms as f64)))),
     ("BEHIND", Side::Right, |m| or_unknown(m.behind.map(text::thousands))),
     ("DIGEST", Side::Left, |m| or_unknown(m.digest.map(|digest| format!("{digest:#}")))),
+    ("VIA", Side::Left, |m| {
+        or_unknown(m.via.map(|_| printable(m.relay.as_deref().unwrap_or("direct")).into_owned()))
+    }),
     ("ADDRESS", Side::Left, |m| text::address(m.address.as_ref().map_or(&m.addresses, std::slice::from_ref))),
     ("TAGS", Side::Left, |m| {
         let tags = m.tags.iter().map(|(name, value)| format!("{name}={value}"));
@@ -101,6 +105,7 @@ impl MembersArgs {
         let mut shown = COLUMNS.to_vec();
         shown.retain(|(name, ..)| match *name {
             "HEALTH" => any(|member| member.health.is_some()),
+            "VIA" => any(|member| member.relay.is_some() || member.address.is_some_and(|at| at.is_public())),
             "TAGS" => any(|member| !member.tags.is_empty()),
             "RTO" | "STALLS" | "ID" => self.verbose,
             _ => true,

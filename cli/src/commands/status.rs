@@ -97,6 +97,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         true => "address  none, so no member can connect to it".to_owned(),
         false => format!("address  {}", addresses.join("  ")),
     });
+    lines.extend(status.reach.iter().map(|reach| format!("reach    {}", printable(&reach.message))));
     if let Some(door) = &status.door {
         let addresses: Vec<_> = door.addresses.iter().map(|address| printable(address)).collect();
         lines.push(format!(

@@ -43,11 +43,12 @@ pub(super) fn up(context: &Context, status: &Status) -> String {
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
         let (name, value) = text.split_once('=').map_or((&*text, None), |(name, value)| (name, Some(value)));
-        if !["--listen", "--open", "--mdns", "--no-mdns"].contains(&name) {
+        let is_switch = ["--no-mdns", "--no-relay", "--no-port-mapping"].contains(&name);
+        if !["--listen", "--open", "--mdns", "--announce", "--meet"].contains(&name) && !is_switch {
             continue;
         }
         command += &format!(" {}", quoted(word));
-        if value.is_none() && name != "--no-mdns" {
+        if value.is_none() && !is_switch {
             command += &format!(" {}", quoted(words.next().unwrap_or_default()));
         }
     }

@@ -4,11 +4,12 @@ use super::{clocks, quic, span};
 use crate::clock;
 use crate::daemon::Shared;
 use crate::discovery::{Lan, LanLink};
-use crate::gauges::{Connected, Gauges};
+use crate::gauges::Gauges;
 use crate::health;
 use crate::http::members::{OFFLINE, silence};
 use crate::join::places;
 use crate::lock;
+use crate::nat::Report;
 use chinwag_api::{Failure, Finding, Problem, Verdict};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -58,6 +59,7 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
+    let exposure = gauges.exposure.clone();
     let look = engine.look(|node, observer, now| {
         let me = node.membership().me();
         let others = node.membership().members(now).filter(|member| member.id != me);
@@ -68,9 +70,9 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
             health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present()),
             addresses: m.addresses,
         });
-        (others.collect::<Vec<_>>(), silence(node, observer, now))
+        (others.collect::<Vec<_>>(), silence(node, observer, now), Report::new(exposure, node, observer, now))
     });
-    let (others, silence) = look.await?;
+    let (others, silence, report) = look.await?;
     let addresses = shared.addresses();
     let names: BTreeMap<NodeId, String> = others.iter().map(|other| (other.id, other.name.clone())).collect();
     findings.extend(forks(&gauges, &names));
@@ -95,6 +97,7 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
         findings.extend(exchanges(&gauges, &names));
         findings.extend(udp);
     }
+    findings.extend(report.finding());
     let mut lan = lock(&shared.lan).clone();
     let now = clock::now();
     lan.in_vain
@@ -179,13 +182,11 @@ async fn takes(address: &Address) -> bool {
 /// Whether others have come in by themselves: the one proof that the port can be reached from elsewhere.
 fn reached(addresses: &[Address], gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Finding {
     let here = |ip: IpAddr| ip.is_loopback() || addresses.iter().any(|own| own.socket.ip() == ip);
-    let inbound = gauges.connections.iter().find(|(_, c)| !c.dialled && !here(c.address.socket.ip()));
-    if let Some((id, connected)) = inbound {
+    let inbound = gauges.connections.iter().filter(|(_, path)| !path.dialled);
+    let mut inbound = inbound.filter_map(|(id, path)| Some((id, path.address?.socket.ip())));
+    if let Some((id, ip)) = inbound.find(|(_, ip)| !here(*ip)) {
         let name = names.get(id).cloned().unwrap_or_else(|| id.short());
-        return Finding::good(
-            "port",
-            format!("other machines can connect: {name} did from {}", connected.address.socket.ip()),
-        );
+        return Finding::good("port", format!("other machines can connect: {name} did from {ip}"));
     }
     if addresses.iter().all(Address::is_loopback) {
         return Finding::unknown("port", "it listens on loopback only, so other machines cannot connect");
@@ -213,25 +214,38 @@ fn members(others: &[Other], gauges: &Gauges) -> Finding {
         return Finding::warning("members", message, "check that their daemons run, and this machine's network")
             .hint("if all of their addresses have changed: chinwag invite on one of them, and chinwag join TOKEN here");
     }
-    let over = |transport| connections.values().filter(|c| c.address.transport == transport).count();
+    let over = |transport| {
+        connections.values().filter_map(|path| path.address).filter(|at| at.transport == transport).count()
+    };
     let (tcp, quic) = (over(Transport::Tcp), over(Transport::Quic));
-    Finding::good("members", format!("{} connected, {tcp} by TCP and {quic} by QUIC", connections.len()))
+    let relayed = match connections.len() - tcp - quic {
+        0 => String::new(),
+        relayed => format!(", {relayed} through a relay"),
+    };
+    Finding::good(
+        "members",
+        format!("{} connected, {tcp} by TCP and {quic} by QUIC{relayed}", connections.len()),
+    )
 }
 
 /// Whether UDP gets through to connected members.
 async fn udp(others: &[Other], gauges: &Gauges) -> Vec<Finding> {
-    let asked: Vec<(&Other, Connected, SocketAddr)> = others
+    let asked: Vec<(&Other, Address, SocketAddr)> = others
         .iter()
         // The connection to a killed process can outlive it for some seconds.
         .filter(|other| !other.is_down)
         .filter_map(|other| {
-            let connected = *gauges.connections.get(&other.id)?;
+            let connected = gauges.connections.get(&other.id)?.address?;
+            // A NAT drops the question, which comes from another port than the connection.
+            if connected.is_public() && !other.addresses.iter().any(Address::is_open) {
+                return None;
+            }
             Some((other, connected, quic_port(other, &connected)?))
         })
         .take(ASKED_MAX)
         .collect();
     if asked.is_empty() {
-        return vec![Finding::unknown("udp", "not checked: no connected member listens on QUIC")];
+        return vec![Finding::unknown("udp", "not checked: no connected member has an open QUIC port")];
     }
     let answers = join_all(asked.iter().map(|(_, _, to)| quic::ask(*to))).await;
     let mut reached = Vec::new();
@@ -246,7 +260,7 @@ async fn udp(others: &[Other], gauges: &Gauges) -> Vec<Finding> {
             Ok(None) => "does not answer".to_owned(),
             Err(error) => format!("cannot be reached ({error})"),
         };
-        let how = if connected.address.transport == Transport::Tcp { "TCP" } else { "QUIC" };
+        let how = if connected.transport == Transport::Tcp { "TCP" } else { "QUIC" };
         findings.push(Finding::warning(
             "udp",
             format!("{name} {why} over UDP at {to}, and is connected by {how}"),
@@ -303,10 +317,10 @@ fn forks(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Vec<Finding> {
 }
 
 /// The member's QUIC address on the network on which it is connected, or else any.
-fn quic_port(other: &Other, connected: &Connected) -> Option<SocketAddr> {
+fn quic_port(other: &Other, connected: &Address) -> Option<SocketAddr> {
     let quic = || other.addresses.iter().filter(|a| a.transport == Transport::Quic && a.is_usable());
-    let same = quic().find(|a| a.socket.ip() == connected.address.socket.ip());
-    let elsewhere = || quic().find(|a| a.is_loopback() == connected.address.is_loopback());
+    let same = quic().find(|a| a.socket.ip() == connected.socket.ip());
+    let elsewhere = || quic().find(|a| a.is_loopback() == connected.is_loopback());
     same.or_else(elsewhere).map(|address| address.socket)
 }
 

@@ -4,17 +4,17 @@ use super::read::standings;
 use super::{Answered, Daemon, Reply, Segment};
 use crate::doctor::span;
 use crate::engine::Unanswered;
-use crate::gauges::Connected;
 use crate::names;
+use crate::network::Path;
 use crate::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{
     Clue, ClueKind, Explained, Failure, Hindrance, Member, MemberState, Members, Problem, Reach, ReachAnswer,
-    ReachMember, Unheard,
+    ReachMember, Unheard, Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
-use chinwag_membership::{DialFailure, Evidence, Found, Isolation, Noted, Report, State as Standing};
+use chinwag_membership::{DialFailure, Evidence, Found, Isolation, Noted, Report, Route, State as Standing};
 use chinwag_node::{Node, Reply as Answer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -62,7 +62,7 @@ fn member(
     node: &Node,
     observer: &Observer,
     standings: &BTreeMap<NodeId, PeerView>,
-    connections: &BTreeMap<NodeId, Connected>,
+    connections: &BTreeMap<NodeId, Path>,
     mut m: chinwag_membership::Member,
 ) -> Member {
     let is_self = m.id == node.membership().me();
@@ -70,9 +70,18 @@ fn member(
     let standing = standings.get(&m.id);
     let own = if is_self { &[][..] } else { &node.membership().record().statement().addresses };
     address::sort(&mut m.addresses, own);
+    if matches!(node.membership().route(&m.id), Some(Route::Relay(_))) {
+        // Its private network isn't ours, even if both use the same addresses.
+        m.addresses.sort_by_key(|address| !address.is_public());
+    }
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present());
     // A connected member would have reported one alive that is only remembered from before our start.
     let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
+    let (via, relay) = match node.membership().route(&m.id) {
+        None => (None, None),
+        Some(Route::Near | Route::Internet) => (Some(Via::Direct), None),
+        Some(Route::Relay(relay)) => (Some(Via::Relay), Some(observer.name(&relay))),
+    };
     Member {
         name: observer.name(&m.id),
         id: m.id,
@@ -91,7 +100,9 @@ fn member(
         } else {
             standing.and_then(|s| s.digest)
         },
-        address: in_use(&m.addresses, connections.get(&m.id)),
+        address: in_use(&m.addresses, connections.get(&m.id).and_then(|path| path.address)),
+        via,
+        relay,
         addresses: m.addresses,
         tags: m.tags,
         rto_ms: observed.then_some(m.rto.as_secs_f64() * 1_000.0),
@@ -103,12 +114,12 @@ fn member(
 
 /// The address that a member's connection uses, or else the first of `announced`. If the member has dialled, its port is one
 /// for outgoing connections; then the address that it announces on the same IP says more.
-fn in_use(announced: &[Address], connected: Option<&Connected>) -> Option<Address> {
+fn in_use(announced: &[Address], connected: Option<Address>) -> Option<Address> {
     let Some(connected) = connected else { return announced.first().copied() };
-    let Address { transport, socket } = connected.address;
+    let Address { transport, socket } = connected;
     let same_ip = || announced.iter().filter(|a| a.socket.ip().to_canonical() == socket.ip().to_canonical());
     let same = same_ip().find(|a| a.transport == transport).or_else(|| same_ip().next());
-    Some(same.copied().unwrap_or(connected.address))
+    Some(same.copied().unwrap_or(connected))
 }
 
 const fn state(state: Standing) -> MemberState {
@@ -260,17 +271,16 @@ mod tests {
     #[test]
     fn the_address_in_use_is_shown_with_the_port_that_takes_connections() {
         let address = |text: &str| text.parse::<Address>().unwrap();
-        let connected = |text, dialled| Connected { address: address(text), dialled };
         let announced =
             ["/ip4/192.168.50.2/tcp/7171", "/ip4/192.168.50.2/udp/7171/quic-v1", "/ip4/100.64.0.2/tcp/7171"]
                 .map(address);
         assert_eq!(in_use(&announced, None), Some(announced[0]));
         assert_eq!(in_use(&[], None), None);
-        let dialled_us = connected("/ip4/100.64.0.2/tcp/49152", false);
-        assert_eq!(in_use(&announced, Some(&dialled_us)), Some(announced[2]));
-        let by_quic = connected("/ip4/192.168.50.2/udp/40000/quic-v1", false);
-        assert_eq!(in_use(&announced, Some(&by_quic)), Some(announced[1]));
-        let behind_nat = connected("/ip4/203.0.113.9/tcp/50000", false);
-        assert_eq!(in_use(&announced, Some(&behind_nat)), Some(behind_nat.address));
+        let dialled_us = address("/ip4/100.64.0.2/tcp/49152");
+        assert_eq!(in_use(&announced, Some(dialled_us)), Some(announced[2]));
+        let by_quic = address("/ip4/192.168.50.2/udp/40000/quic-v1");
+        assert_eq!(in_use(&announced, Some(by_quic)), Some(announced[1]));
+        let behind_nat = address("/ip4/203.0.113.9/tcp/50000");
+        assert_eq!(in_use(&announced, Some(behind_nat)), Some(behind_nat));
     }
 }

@@ -11,6 +11,7 @@ use crate::inviting::addresses_to_print;
 use crate::join::{JOIN_WITHIN, ask, find_inviter, has_keys, is_foreign};
 use crate::network::Redeemed;
 use crate::network::admission::Admission;
+use crate::observe::Observer;
 use crate::service;
 use crate::storage::Offer;
 use axum::extract::State;
@@ -20,7 +21,8 @@ use chinwag_api::{
 };
 use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
-use chinwag_base::{Address, Invite, Keypair, NodeId, Role};
+use chinwag_base::{Address, Invite, Keypair, NodeId, Rights, Role};
+use chinwag_node::Node;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -54,6 +56,12 @@ pub(super) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
     let invite = make_invite(&daemon, uses, life, offer).await?;
     let overlay = overlay(&*daemon.running().await?)
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "the daemon has left the overlay meanwhile"))?;
+    let look = |node: &Node, observer: &Observer, now| {
+        let admins =
+            node.membership().members(now).filter(|m| m.state.is_present() && m.rights == Rights::Admin);
+        admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| observer.name(&m.id)).collect()
+    };
+    let open_admins = daemon.running().await?.look(look).await?;
     Ok(Reply(InviteReply {
         token: invite.to_string(),
         overlay,
@@ -64,6 +72,7 @@ pub(super) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
         expires_unix_ms: expires.unix_ms(),
         expires_in_s: life.as_secs(),
         addresses: invite.addresses,
+        open_admins,
     }))
 }
 
@@ -98,11 +107,12 @@ pub(crate) async fn make_invite(
             .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
     }
     // An invite without an address leads nowhere.
-    let addresses = daemon.addresses_opened().await;
+    let mut addresses = daemon.addresses_opened().await;
     if addresses.is_empty() {
         return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
             .hint("try again in a moment"));
     }
+    addresses.extend(engine.gauges().exposure.forwarded());
     let secret = Secret::from_bytes(rand::random());
     let not_after = clock::wall().plus_ms(life.as_millis() as u64);
     let added = engine.add_invite(secret, offer, uses, not_after).await;

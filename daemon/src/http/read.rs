@@ -7,6 +7,7 @@ use crate::daemon::Shared;
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
 use crate::health;
+use crate::nat::Report;
 use crate::network::admission::Admission;
 use crate::observe::{Observer, cell_kind, dot_text};
 use axum::extract::State;
@@ -46,6 +47,8 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
     engine.storage.probe();
     let gauges = engine.gauges();
     let seen = engine.look(Seen::look).await?;
+    let exposure = gauges.exposure;
+    let report = engine.look(|node, observer, now| Report::new(exposure, node, observer, now)).await?;
     let mut problems: Vec<Problem> = health::troubles(&daemon).await.into_iter().map(Into::into).collect();
     problems.extend(seen.silent);
     Ok(Reply(Status {
@@ -75,6 +78,7 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
         },
         dht: Some(seen.dht),
         addresses: daemon.addresses(),
+        reach: report.reachability(),
         door: engine.open_door.as_ref().map(crate::kad::Door::status),
         socket: daemon.socket(),
         data: daemon.home.dir().to_owned(),

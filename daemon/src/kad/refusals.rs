@@ -20,7 +20,7 @@ impl Teller {
         Teller(Arc::new(tell))
     }
 
-    pub(super) fn tell(&self, row: Row) {
+    pub(crate) fn tell(&self, row: Row) {
         (self.0)(row);
     }
 }

@@ -5,7 +5,7 @@ use chinwag_base::{Address, NodeId};
 use libp2p::identity::{PublicKey, ed25519};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// Where Linux lists the IPv6 addresses of this machine. Under `self`, because a service may see its own process alone.
 const INTERFACES_V6: &str = "/proc/self/net/if_inet6";
@@ -80,6 +80,28 @@ pub(crate) fn from_multiaddr(multiaddr: &Multiaddr) -> Option<Address> {
     }
 }
 
+/// The multiaddr of circuits through `relay`.
+pub(super) fn through(relay: &NodeId) -> Multiaddr {
+    to_peer(relay).map(Protocol::P2p).into_iter().chain([Protocol::P2pCircuit]).collect()
+}
+
+/// The relay in the multiaddr of a circuit.
+pub(super) fn relay_of(multiaddr: &Multiaddr) -> Option<NodeId> {
+    let mut parts = multiaddr.iter();
+    match (parts.next()?, parts.next()?) {
+        (Protocol::P2p(relay), Protocol::P2pCircuit) => to_node(&relay),
+        _ => None,
+    }
+}
+
+/// The address from which this machine sends to `ip`. Nothing is sent to find out.
+pub(crate) fn source_for(ip: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((ip, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
 /// The peer id at the end of a multiaddr.
 pub(super) fn peer_of(multiaddr: &Multiaddr) -> Option<PeerId> {
     match multiaddr.iter().last()? {
@@ -90,7 +112,11 @@ pub(super) fn peer_of(multiaddr: &Multiaddr) -> Option<PeerId> {
 
 /// The multiaddr without the peer id at its end.
 pub(super) fn without_peer(multiaddr: &Multiaddr) -> Multiaddr {
-    multiaddr.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect()
+    let mut rest = multiaddr.clone();
+    if peer_of(multiaddr).is_some() {
+        rest.pop();
+    }
+    rest
 }
 
 /// The node of a peer id. `None` if its key is not an Ed25519 key.

@@ -1,6 +1,7 @@
 //! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues of outgoing frames
 //! and a few flags. With it the driver hands frames to the connection's task directly, without the swarm.
 
+use super::leg::{Leg, LegKind};
 use super::{DisconnectReason, SendError};
 use crate::lock;
 use chinwag_base::{Lane, NodeId};
@@ -8,6 +9,7 @@ use chinwag_node::lanes::{BulkFull, LaneQueues};
 use futures::task::AtomicWaker;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use tokio::sync::oneshot;
 
 /// Whether a connection is being closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,9 +22,13 @@ pub(super) enum Leaving {
     Now,
 }
 
+/// A leg to open, and the task that waits for it.
+pub(super) type LegRequest = (LegKind, oneshot::Sender<Leg>);
+
 /// The shared part of a connection.
 pub(super) struct Connection {
-    queues: Mutex<LaneQueues>,
+    /// At most one for each circuit that is being dialled or relayed.
+    legs: Mutex<Vec<LegRequest>>,
     leaving: Mutex<Leaving>,
     /// Set once all lanes are open.
     peer: OnceLock<Arc<Peer>>,
@@ -34,7 +40,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Connection {
-            queues: Mutex::default(),
+            legs: Mutex::default(),
             leaving: Mutex::new(Leaving::No),
             peer: OnceLock::new(),
             verdict: Mutex::new(None),
@@ -42,14 +48,16 @@ impl Connection {
         })
     }
 
-    pub(super) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {
-        lock(&self.queues).push(lane, slot, frame).map_err(|BulkFull| SendError::BulkFull)?;
-        self.task.wake();
-        Ok(())
+    /// The next frame to write. A retired connection leaves the frames to its successor.
+    pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
+        let peer = self.peer.get()?;
+        let is_used = lock(&peer.connections).first().is_some_and(|used| std::ptr::eq(&**used, self));
+        is_used.then(|| lock(&peer.queues).pop(lane))?
     }
 
-    pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
-        lock(&self.queues).pop(lane)
+    /// The next leg to open.
+    pub(super) fn pop_leg(&self) -> Option<LegRequest> {
+        lock(&self.legs).pop()
     }
 
     pub(super) fn leave(&self, how: Leaving) {
@@ -107,6 +115,8 @@ pub(super) struct Peer {
     cut: AtomicBool,
     /// The connections whose lanes are open. Frames are written to the first.
     connections: Mutex<Vec<Arc<Connection>>>,
+    /// They belong to the peer, so that no frame is lost when another connection takes over.
+    queues: Mutex<LaneQueues>,
 }
 
 impl Peer {
@@ -116,6 +126,7 @@ impl Peer {
             active: AtomicBool::new(false),
             cut: AtomicBool::new(is_cut),
             connections: Mutex::default(),
+            queues: Mutex::default(),
         })
     }
 
@@ -136,13 +147,27 @@ impl Peer {
 
     pub(super) fn set_connections(&self, connections: Vec<Arc<Connection>>) {
         *lock(&self.connections) = connections;
+        self.wake();
     }
 
     pub(super) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {
-        match lock(&self.connections).first() {
-            Some(connection) if connection.leaving() != Leaving::Now => connection.push(lane, slot, frame),
-            _ => Err(SendError::NotConnected),
-        }
+        self.used().ok_or(SendError::NotConnected)?;
+        lock(&self.queues).push(lane, slot, frame).map_err(|BulkFull| SendError::BulkFull)?;
+        self.wake();
+        Ok(())
+    }
+
+    /// Opens a leg on the connection in use. The receiver fails if that is relayed itself, or has too many.
+    pub(super) fn open_leg(&self, kind: LegKind) -> Option<oneshot::Receiver<Leg>> {
+        let connection = self.used()?;
+        let (sender, leg) = oneshot::channel();
+        lock(&connection.legs).push((kind, sender));
+        connection.task.wake();
+        Some(leg)
+    }
+
+    fn used(&self) -> Option<Arc<Connection>> {
+        lock(&self.connections).first().filter(|used| used.leaving() != Leaving::Now).cloned()
     }
 
     pub(super) fn leave(&self) {

@@ -5,14 +5,18 @@
 //! after the one before it (Happy Eyeballs, RFC 8305), and the first connection wins. Where TCP was refused or
 //! cut off, QUIC at the same IP address is not waited for: the process is gone, or has no room.
 
-use super::address::{from_multiaddr, without_peer};
+use super::address::{from_multiaddr, to_node, without_peer};
+use super::door::DoorError;
 use super::{DIAL_STAGGER_MS, DialFailure};
 use crate::lock;
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network, Transport};
+use libp2p::core::transport::TransportError;
+use libp2p::swarm::DialError;
 use libp2p::{Multiaddr, PeerId};
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -62,6 +66,38 @@ pub(super) fn most_telling(failures: &[(Option<Address>, DialFailure)], own: &[A
         }
     };
     failures.iter().min_by_key(rank).map_or(DialFailure::NoAddress, |(_, failure)| failure.clone())
+}
+
+/// Why a dial of the swarm failed.
+pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
+    match error {
+        DialError::Transport(failures) => {
+            let failures: Vec<_> = failures
+                .iter()
+                .map(|(address, error)| (from_multiaddr(address), failure_of_transport(error)))
+                .collect();
+            most_telling(&failures, own)
+        }
+        DialError::WrongPeerId { obtained, .. } => {
+            to_node(obtained).map_or_else(|| DialFailure::Other(error.to_string()), DialFailure::WrongPeer)
+        }
+        DialError::NoAddresses => DialFailure::NoAddress,
+        other => DialFailure::Other(other.to_string()),
+    }
+}
+
+fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
+    match error {
+        TransportError::Other(error) => {
+            match error.get_ref().and_then(|inner| inner.downcast_ref::<DoorError>()) {
+                Some(DoorError::Failed(failure)) => failure.clone(),
+                _ => DialFailure::Other(error.to_string()),
+            }
+        }
+        TransportError::MultiaddrNotSupported(address) => {
+            DialFailure::Other(format!("no transport for {address}"))
+        }
+    }
 }
 
 /// Shared by the attempts of one dial.

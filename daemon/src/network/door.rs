@@ -1,4 +1,4 @@
-//! The transport: TCP and QUIC, with admission as the last step.
+//! The transport: TCP, QUIC and circuits, with admission as the last step.
 //!
 //! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above don't have to
 //! search nested transport errors.
@@ -11,21 +11,26 @@ use super::exchange::{self, Introduced, Outcome};
 use super::hasty::Hasty;
 use super::inbox::{EventSender, Told};
 use super::queue::Queue;
+use super::relay::Circuits;
 use super::segments::SmallSegments;
 use super::{CONNECTIONS_INBOUND_MAX, QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
 use super::{
     DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS,
 };
 use crate::{clock, lock};
-use chinwag_base::limits::{ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX};
+use chinwag_base::address::Transport as Kind;
+use chinwag_base::limits::{
+    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX,
+    CONNECTIONS_MAX, MEMBERS_MAX,
+};
 use chinwag_base::{Keypair, NodeId};
-use futures::FutureExt;
-use futures::future::{BoxFuture, Either};
+use futures::future::BoxFuture;
+use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
+use libp2p::core::transport::{Boxed, DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::core::upgrade::Version;
 use libp2p::{Multiaddr, PeerId, Transport, identity, noise, quic, tcp, yamux};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,37 +52,60 @@ pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, Net
 
 /// TCP and QUIC with encryption and multiplexing, but without admission.
 pub(super) fn bare(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
-    bare_within(keypair, STREAMS_MAX)
+    // Yamux counts the substreams of both ends together, QUIC those of each.
+    tcp_and_quic(keypair, STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX, STREAMS_MAX + CIRCUITS_PER_QUIC_MAX)
 }
 
 /// [`bare`] with another limit on substreams.
 pub(crate) fn bare_within(keypair: &Keypair, streams_max: usize) -> Result<Boxed<Muxed>, NetworkError> {
-    let keypair = libp2p_keypair(keypair)?;
-    let noise = noise::Config::new(&keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
+    tcp_and_quic(keypair, streams_max, streams_max)
+}
+
+/// [`bare`] and circuits.
+pub(super) fn bare_with(keypair: &Keypair, circuits: Circuits) -> Result<Boxed<Muxed>, NetworkError> {
+    let circuits = secure(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
+    Ok(circuits
+        .map_err(Visible)
+        .or_transport(bare(keypair)?.map_err(Visible))
+        .map(|either, _| either.into_inner())
+        .boxed())
+}
+
+/// Noise and Yamux on a transport of byte streams.
+fn secure<T>(
+    streams: T,
+    keypair: &identity::Keypair,
+    streams_max: usize,
+) -> Result<Boxed<Muxed>, NetworkError>
+where
+    T: Transport<Error = io::Error, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
+    T::Output: AsyncRead + AsyncWrite + Send + Unpin,
+{
+    let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(streams_max);
-    let tcp = SmallSegments::new(tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)))
-        .map_err(Visible)
-        .upgrade(Version::V1Lazy)
-        .authenticate(noise)
-        .multiplex(yamux)
-        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
+    Ok(streams.map_err(Visible).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
+}
+
+fn tcp_and_quic(
+    keypair: &Keypair,
+    tcp_streams_max: usize,
+    quic_streams_max: usize,
+) -> Result<Boxed<Muxed>, NetworkError> {
+    let keypair = libp2p_keypair(keypair)?;
+    let tcp = SmallSegments::new(tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)));
+    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(Visible);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
     config.max_idle_timeout = QUIC_IDLE_MS_MAX;
     config.keep_alive_interval = Duration::from_millis(QUIC_KEEP_ALIVE_MS);
-    config.max_concurrent_stream_limit = streams_max as u32;
+    config.max_concurrent_stream_limit = quic_streams_max as u32;
     config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
     config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
     let quic = quic::tokio::Transport::new(config)
         .map_err(|error| Visible(quic_io(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
-    Ok(tcp
-        .or_transport(quic)
-        .map(|either, _| match either {
-            Either::Left(muxed) | Either::Right(muxed) => muxed,
-        })
-        .boxed())
+    Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
 
 fn quic_io(error: quic::Error) -> io::Error {
@@ -158,7 +186,9 @@ impl From<io::Error> for DialFailure {
 pub(super) struct Shared {
     pub(super) admission: Arc<dyn Admission>,
     /// This process's random number, see [`Hello`](super::exchange::Hello).
-    pub(super) instance: u64,
+    instance: u64,
+    /// The number for each peer that has been connected.
+    instances: Mutex<BTreeMap<NodeId, u64>>,
     /// Established connections.
     pub(super) connections: AtomicUsize,
     pub(super) plans: Plans,
@@ -180,6 +210,7 @@ impl Shared {
         Arc::new(Shared {
             admission,
             instance,
+            instances: Mutex::default(),
             connections: AtomicUsize::new(0),
             plans: Plans::default(),
             introduced: Mutex::default(),
@@ -189,6 +220,19 @@ impl Shared {
             lingering: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
             events: events.downgrade(),
         })
+    }
+
+    fn instance(&self, peer: &NodeId) -> u64 {
+        lock(&self.instances).get(peer).copied().unwrap_or(self.instance)
+    }
+
+    /// Sets the instance that further connections to `peer` show.
+    pub(super) fn set_instance(&self, peer: NodeId, instance: u64) {
+        let mut instances = lock(&self.instances);
+        if instances.len() > MEMBERS_MAX {
+            instances.pop_first();
+        }
+        instances.insert(peer, instance);
     }
 
     pub(super) fn is_cut(&self, peer: &NodeId) -> bool {
@@ -247,7 +291,7 @@ impl Shared {
         let full = self.connections.load(Ordering::Relaxed) >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
             self.pass(&node).await;
-            exchange::listen(&mut muxer, node, &*self.admission, self.instance, full).await
+            exchange::listen(&mut muxer, node, &*self.admission, self.instance(&node), full).await
         };
         let limit = Duration::from_millis(ADMISSION_MS_MAX);
         let refused = match timeout(limit, exchange).await {
@@ -293,7 +337,7 @@ impl Shared {
         let (Some(node), true) = (node, expected.is_none_or(|expected| expected == peer)) else {
             return Err(node.map_or(DialFailure::Denied(RefusalReason::Malformed), DialFailure::WrongPeer));
         };
-        let introduced = exchange::dial(&mut muxer, node, &*self.admission, self.instance).await?;
+        let introduced = exchange::dial(&mut muxer, node, &*self.admission, self.instance(&node)).await?;
         self.keep(node, (peer, true, without_peer(&to)), introduced);
         Ok((peer, Hasty::wrap(muxer)))
     }
@@ -325,7 +369,11 @@ impl Transport for Door {
         self.bare.remove_listener(id)
     }
 
-    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<DoorError>> {
+    fn dial(&mut self, addr: Multiaddr, mut opts: DialOpts) -> Result<Self::Dial, TransportError<DoorError>> {
+        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always takes a new one: two dials between
+        // the same ports would be one connection with two diallers and no listener.
+        let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
+        opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
         let connect = self
             .bare
             .dial(addr.clone(), opts)

@@ -31,7 +31,8 @@ pub(super) struct Hello {
     pub(super) version_min: u16,
     pub(super) version_max: u16,
     pub(super) overlay: OverlayId,
-    /// A random number per process: connections with different numbers belong to different process lives.
+    /// A random number that changes when the sender has lost all connections to the receiver, for example by a restart or a
+    /// move. The receiver then closes those with the old number, whose end it may not have noticed.
     pub(super) instance: u64,
     pub(super) proof: Proof,
     /// The dialler's clock, which `chinwag doctor` compares on the listener's side; none from a joiner.
@@ -59,6 +60,8 @@ pub(super) struct Introduced {
     pub(super) grant: Box<Grant>,
     pub(super) rights: Rights,
     pub(super) instance: u64,
+    /// The instance that this end has sent.
+    pub(super) own_instance: u64,
     /// The reading of its clock, if it sent one.
     pub(super) clock: Option<ClockReading>,
 }
@@ -213,11 +216,12 @@ pub(super) async fn dial(
     let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
     let asked = admission.now();
     hello.wall = Some(asked);
+    let own_instance = instance;
     let (instance, theirs, grant, _) = introduce(muxer, &hello).await?;
     let clock = Some(ClockReading::between(asked, theirs, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
     match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant, rights) => Ok(Introduced { grant, rights, instance, clock }),
+        Admitted::Member(grant, rights) => Ok(Introduced { grant, rights, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -241,7 +245,7 @@ pub(super) async fn listen(
             let theirs = RefusalReason::Version { min: hello.version_min, max: hello.version_max };
             return refuse(&mut stream, our_versions(), theirs).await;
         }
-        match decide(&hello, peer, admission, full).await {
+        match decide(&hello, peer, admission, instance, full).await {
             Err(why) => {
                 let eviction = match &hello.proof {
                     Proof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
@@ -282,6 +286,7 @@ async fn decide(
     hello: &Hello,
     peer: NodeId,
     admission: &dyn Admission,
+    own_instance: u64,
     full: bool,
 ) -> Result<(Outcome, Option<Box<Issued>>), RefusalReason> {
     // A joiner cannot name the overlay yet.
@@ -293,9 +298,10 @@ async fn decide(
     }
     let clock = hello.wall.map(|wall| ClockReading::heard(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
-        Admitted::Member(grant, rights) => {
-            (Outcome::Admitted(Introduced { grant, rights, instance: hello.instance, clock }), None)
-        }
+        Admitted::Member(grant, rights) => (
+            Outcome::Admitted(Introduced { grant, rights, instance: hello.instance, own_instance, clock }),
+            None,
+        ),
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
 }

@@ -1,5 +1,5 @@
 //! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no frame follows
-//! on this lane.
+//! on this lane. On a retired connection a second one confirms that all frames of the other end have arrived.
 
 use super::DisconnectReason;
 use super::door::innermost_io;
@@ -94,13 +94,16 @@ pub(super) struct Writer {
     batch: Vec<u8>,
     written: usize,
     unflushed: bool,
-    goodbye: bool,
+    /// Goodbyes that are not written yet.
+    goodbyes: usize,
+    /// Whether a goodbye has been written.
+    has_ended: bool,
 }
 
 impl Writer {
     /// Sends a goodbye after all queued frames.
     pub(super) fn say_goodbye(&mut self) {
-        self.goodbye = true;
+        self.goodbyes += 1;
     }
 
     /// Writes the frames that `next` returns. `Ready` when there are no more, `Pending` when the stream is full.
@@ -137,8 +140,10 @@ impl Writer {
 
     fn fill(&mut self, next: &mut impl FnMut() -> Option<Vec<u8>>) {
         while self.batch.len() < BATCH_BYTES {
-            let Some(frame) = next() else {
-                if std::mem::take(&mut self.goodbye) {
+            let frame = if self.has_ended { None } else { next() };
+            let Some(frame) = frame else {
+                for _ in 0..std::mem::take(&mut self.goodbyes) {
+                    self.has_ended = true;
                     self.batch.extend_from_slice(&[0; HEAD_BYTES]);
                 }
                 return;

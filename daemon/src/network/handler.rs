@@ -3,58 +3,87 @@
 use super::connection::{Connection, Leaving, Peer};
 use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::FrameSender;
-use super::{DisconnectReason, LANES_MS_MAX, LEAVE_MS_MAX, RETIRE_MS};
-use chinwag_base::Lane;
+use super::leg::{Leg, LegKind};
+use super::relay::Relay;
+use super::{DRAIN_MS_MAX, DisconnectReason, LANES_MS_MAX, LEAVE_MS_MAX, Path, RETIRE_MS};
+use chinwag_base::address::Transport;
+use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
+use chinwag_base::{Lane, NodeId};
+use libp2p::Stream;
 use libp2p::core::UpgradeInfo;
 use libp2p::core::upgrade::{InboundUpgrade, ReadyUpgrade};
 use libp2p::swarm::handler::ConnectionEvent;
 use libp2p::swarm::{ConnectionHandler, ConnectionHandlerEvent, SubstreamProtocol};
-use libp2p::{Stream, StreamProtocol};
 use std::convert::Infallible;
 use std::future::{Future, Ready, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Sleep, sleep};
 
 /// Frames read per lane in one poll, so that other lanes and connections get their turn.
 const FRAMES_PER_POLL_MAX: usize = 64;
 
-/// The protocol of a lane.
-pub(super) const fn protocol(lane: Lane) -> StreamProtocol {
-    StreamProtocol::new(match lane {
-        Lane::Probe => "/chinwag/probe/1",
-        Lane::Gossip => "/chinwag/gossip/1",
-        Lane::Bulk => "/chinwag/bulk/1",
-    })
+/// What a substream is for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Substream {
+    Lane(Lane),
+    Leg(LegKind),
 }
 
-/// Accepts lanes.
-pub(super) struct AcceptLanes(&'static [Lane]);
-
-impl UpgradeInfo for AcceptLanes {
-    type Info = StreamProtocol;
-    type InfoIter = std::iter::Map<std::slice::Iter<'static, Lane>, fn(&Lane) -> StreamProtocol>;
-
-    fn protocol_info(&self) -> Self::InfoIter {
-        self.0.iter().map(|lane| protocol(*lane))
+impl AsRef<str> for Substream {
+    fn as_ref(&self) -> &str {
+        match self {
+            Substream::Lane(Lane::Probe) => "/chinwag/probe/1",
+            Substream::Lane(Lane::Gossip) => "/chinwag/gossip/1",
+            Substream::Lane(Lane::Bulk) => "/chinwag/bulk/1",
+            Substream::Leg(LegKind::ToRelay) => "/chinwag/relay/1",
+            Substream::Leg(LegKind::ToTarget) => "/chinwag/circuit/1",
+        }
     }
 }
 
-impl InboundUpgrade<Stream> for AcceptLanes {
-    type Output = (Lane, Stream);
+/// The listener accepts all of these, the dialler only the two legs.
+const SUBSTREAMS: [Substream; 5] = [
+    Substream::Leg(LegKind::ToRelay),
+    Substream::Leg(LegKind::ToTarget),
+    Substream::Lane(Lane::Probe),
+    Substream::Lane(Lane::Gossip),
+    Substream::Lane(Lane::Bulk),
+];
+
+/// Accepts substreams.
+pub(super) struct Accept(&'static [Substream]);
+
+impl UpgradeInfo for Accept {
+    type Info = &'static Substream;
+    type InfoIter = &'static [Substream];
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        self.0
+    }
+}
+
+impl InboundUpgrade<Stream> for Accept {
+    type Output = (Substream, Stream);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
 
-    fn upgrade_inbound(self, stream: Stream, info: StreamProtocol) -> Self::Future {
-        let lane = Lane::ALL.into_iter().find(|lane| protocol(*lane) == info).unwrap_or(Lane::Bulk);
-        ready(Ok((lane, stream)))
+    fn upgrade_inbound(self, stream: Stream, info: &'static Substream) -> Self::Future {
+        ready(Ok((*info, stream)))
     }
 }
 
-/// Opens one lane.
-type OpenUpgrade = ReadyUpgrade<StreamProtocol>;
+/// A substream that this end is opening.
+pub(super) enum Opening {
+    Lane(Lane),
+    Leg(oneshot::Sender<Leg>, OwnedSemaphorePermit),
+}
+
+/// Opens one substream.
+type OpenUpgrade = ReadyUpgrade<Substream>;
 
 /// A message to the behaviour.
 #[derive(Debug)]
@@ -80,8 +109,11 @@ enum Stage {
     Opening(Pin<Box<Sleep>>),
     /// All lanes are open.
     Open,
-    /// Another connection replaces this one. It reads and writes as before until the timer ends.
+    /// Another connection replaces this one. It takes no more frames, and waits for the other end to retire it too,
+    /// and for the end of its circuits.
     Retiring(Pin<Box<Sleep>>),
+    /// It is retired and a goodbye is sent. It closes when both ends have read all frames, or when the timer ends.
+    Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
     Leaving(Pin<Box<Sleep>>),
     /// The behaviour was asked to close it.
@@ -101,12 +133,33 @@ pub(super) struct Handler {
     /// Lanes that the dialler has not opened yet.
     to_open: std::slice::Iter<'static, Lane>,
     stage: Stage,
+    /// Whether this end has confirmed the goodbyes of a retired connection.
+    has_confirmed: bool,
+    peer: NodeId,
+    relay: Relay,
+    /// Places for the legs that this end opens.
+    legs_out: Arc<Semaphore>,
+    /// Places for the legs that the peer opens.
+    legs_in: Arc<Semaphore>,
 }
 
-type Event = ConnectionHandlerEvent<OpenUpgrade, Lane, FromHandler>;
+type Event = ConnectionHandlerEvent<OpenUpgrade, Opening, FromHandler>;
 
 impl Handler {
-    pub(super) fn new(connection: Arc<Connection>, inbox: FrameSender, dialled: bool) -> Self {
+    pub(super) fn new(
+        connection: Arc<Connection>,
+        inbox: FrameSender,
+        relay: Relay,
+        peer: NodeId,
+        path: Path,
+    ) -> Self {
+        let dialled = path.dialled;
+        let legs = match path.address.map(|address| address.transport) {
+            Some(Transport::Quic) => CIRCUITS_PER_QUIC_MAX,
+            Some(Transport::Tcp) => CIRCUITS_PER_TCP_MAX,
+            // A circuit carries no circuits.
+            None => 0,
+        };
         let to_open: &'static [Lane] = if dialled { &Lane::ALL } else { &[] };
         Handler {
             connection,
@@ -115,7 +168,22 @@ impl Handler {
             lanes: [None, None, None],
             to_open: to_open.iter(),
             stage: Stage::Opening(within(LANES_MS_MAX)),
+            has_confirmed: false,
+            peer,
+            relay,
+            legs_out: Arc::new(Semaphore::new(legs)),
+            legs_in: Arc::new(Semaphore::new(legs)),
         }
+    }
+
+    fn next_to_open(&mut self) -> Option<(Substream, Opening)> {
+        if let Some(&lane) = self.to_open.next() {
+            return Some((Substream::Lane(lane), Opening::Lane(lane)));
+        }
+        std::iter::from_fn(|| self.connection.pop_leg()).find_map(|(kind, asker)| {
+            let place = self.legs_out.clone().try_acquire_owned().ok()?;
+            Some((Substream::Leg(kind), Opening::Leg(asker, place)))
+        })
     }
 
     fn opened(&mut self, lane: Lane, stream: Stream) {
@@ -160,10 +228,20 @@ impl Handler {
             }
             Stage::Retiring(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
-                self.start_leaving();
+                // Each place holds its semaphore.
+                let has_legs = Arc::strong_count(&self.legs_in) + Arc::strong_count(&self.legs_out) > 2;
+                if has_legs {
+                    *until = within(RETIRE_MS);
+                } else {
+                    self.start_leaving();
+                }
                 self.poll_stage(cx)
             }
-            Stage::Leaving(until) => {
+            Stage::Draining(_) if leaving == Leaving::Now => {
+                self.stage = Stage::Leaving(within(LEAVE_MS_MAX));
+                self.poll_stage(cx)
+            }
+            Stage::Draining(until) | Stage::Leaving(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
                 Poll::Ready(self.done(DisconnectReason::ClosedByUs))
             }
@@ -172,12 +250,15 @@ impl Handler {
     }
 
     fn start_leaving(&mut self) {
-        self.connection.judge(match self.connection.leaving() {
-            Leaving::Retired => DisconnectReason::Superseded,
-            Leaving::Now | Leaving::No => DisconnectReason::ClosedByUs,
-        });
+        let (reason, stage) = match self.connection.leaving() {
+            Leaving::Retired => (DisconnectReason::Superseded, Stage::Draining(within(DRAIN_MS_MAX))),
+            Leaving::Now | Leaving::No => {
+                (DisconnectReason::ClosedByUs, Stage::Leaving(within(LEAVE_MS_MAX)))
+            }
+        };
+        self.connection.judge(reason);
         self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.say_goodbye());
-        self.stage = Stage::Leaving(within(LEAVE_MS_MAX));
+        self.stage = stage;
     }
 
     /// Writes queued frames until the streams are full. The error is the reason to close the connection.
@@ -220,36 +301,62 @@ impl Handler {
             }
         }
         if self.lanes.iter().flatten().all(|lane| lane.ended) {
-            return Err(DisconnectReason::ClosedByPeer);
+            return self.poll_end(cx);
         }
         Ok(())
+    }
+
+    /// The peer has sent its goodbyes. A retired connection stays open until the peer confirms ours: closing it would discard
+    /// the frames that are still under way.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Result<(), DisconnectReason> {
+        if matches!(self.stage, Stage::Retiring(_)) {
+            self.start_leaving();
+        }
+        let (Stage::Draining(_), Some(probe)) = (&self.stage, &mut self.lanes[Lane::Probe as usize]) else {
+            return Err(DisconnectReason::ClosedByPeer);
+        };
+        if !std::mem::replace(&mut self.has_confirmed, true) {
+            probe.writer.say_goodbye();
+            cx.waker().wake_by_ref();
+        }
+        match probe.reader.poll(&mut probe.stream, cx) {
+            Poll::Pending => Ok(()),
+            Poll::Ready(_) => Err(DisconnectReason::Superseded),
+        }
     }
 }
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Infallible;
     type ToBehaviour = FromHandler;
-    type InboundProtocol = AcceptLanes;
+    type InboundProtocol = Accept;
     type OutboundProtocol = OpenUpgrade;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = Lane;
+    type OutboundOpenInfo = Opening;
 
-    fn listen_protocol(&self) -> SubstreamProtocol<AcceptLanes> {
-        SubstreamProtocol::new(AcceptLanes(if self.dialled { &[] } else { &Lane::ALL }), ())
+    fn listen_protocol(&self) -> SubstreamProtocol<Accept> {
+        SubstreamProtocol::new(Accept(if self.dialled { &SUBSTREAMS[..2] } else { &SUBSTREAMS }), ())
     }
 
     fn on_behaviour_event(&mut self, event: Infallible) {
         match event {}
     }
 
-    fn on_connection_event(&mut self, event: ConnectionEvent<AcceptLanes, OpenUpgrade, (), Lane>) {
+    fn on_connection_event(&mut self, event: ConnectionEvent<Accept, OpenUpgrade, (), Opening>) {
         match event {
-            ConnectionEvent::FullyNegotiatedInbound(accepted) => {
-                let (lane, stream) = accepted.protocol;
-                self.opened(lane, stream);
-            }
-            ConnectionEvent::FullyNegotiatedOutbound(opened) => self.opened(opened.info, opened.protocol),
-            ConnectionEvent::DialUpgradeError(_) => {
+            ConnectionEvent::FullyNegotiatedInbound(accepted) => match accepted.protocol {
+                (Substream::Lane(lane), stream) => self.opened(lane, stream),
+                (Substream::Leg(kind), stream) => {
+                    if let Ok(place) = self.legs_in.clone().try_acquire_owned() {
+                        self.relay.accept(self.peer, kind, Leg::new(stream, place));
+                    }
+                }
+            },
+            ConnectionEvent::FullyNegotiatedOutbound(opened) => match opened.info {
+                Opening::Lane(lane) => self.opened(lane, opened.protocol),
+                Opening::Leg(asker, place) => drop(asker.send(Leg::new(opened.protocol, place))),
+            },
+            ConnectionEvent::DialUpgradeError(failed) if matches!(failed.info, Opening::Lane(_)) => {
                 self.connection.judge(DisconnectReason::Misbehaved("it does not serve the lanes"));
                 self.connection.leave(Leaving::Now);
             }
@@ -262,8 +369,8 @@ impl ConnectionHandler for Handler {
         if matches!(self.stage, Stage::Done) {
             return Poll::Pending;
         }
-        if let Some(lane) = self.to_open.next() {
-            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(protocol(*lane)), *lane)
+        if let Some((substream, opening)) = self.next_to_open() {
+            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(substream), opening)
                 .with_timeout(Duration::from_millis(LANES_MS_MAX));
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }

@@ -276,11 +276,10 @@ mod tests {
         let (events, frames, mut inbox) = inbox(Verifier::default(), OverlayId::from_bytes([1; 16]));
         let peers = std::array::from_fn(|n| Peer::new(NodeId::from_bytes([n as u8; 32]), false));
         for peer in &peers {
-            let address = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
+            let address = "/ip4/127.0.0.1/tcp/1".parse().ok();
             let happening = Happening::Connected {
                 peer: peer.id,
-                address,
-                dialled: true,
+                path: crate::network::Path { route: chinwag_membership::Route::Near, address, dialled: true },
                 grant: grant(),
                 rights: Rights::Member,
             };

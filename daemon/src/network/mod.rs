@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! TCP + Noise + Yamux ─┐
-//!                      ├─ admission ── swarm ── lanes (3 substreams a connection) ── Inbox ── driver
+//! circuits, likewise ──┼─ admission ── swarm ── lanes (3 substreams a connection) ── Inbox ── driver
 //! QUIC (TLS 1.3) ──────┘  (a stranger stops here)     ^
 //!                                                     └── Network::send (never waits)
 //! ```
@@ -15,7 +15,7 @@
 //!   determines what happens when one is full.
 //! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of the peer that has
 //!   cost least time. While a lane's queue is full the lane is not read, and the transport's flow control slows the sender down.
-//! - **One connection per peer**: of two dialled at the same time both ends keep the one that the smaller id dialled.
+//! - **One connection per peer**: both ends keep the same one (`links`), a direct one before a circuit through a `relay`.
 
 mod address;
 pub mod admission;
@@ -29,9 +29,12 @@ mod handler;
 mod hasty;
 mod inbox;
 mod lanes;
+mod leg;
+mod links;
 mod listening;
 mod queue;
 mod redeem;
+mod relay;
 mod segments;
 mod task;
 #[cfg(test)]
@@ -41,7 +44,7 @@ pub use clocks::{Clocks, Difference};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
-pub(crate) use address::{from_multiaddr, interfaces_v6, to_node, to_peer};
+pub(crate) use address::{from_multiaddr, interfaces_v6, source_for, to_node, to_peer};
 pub(crate) use door::{bare_within, libp2p_keypair};
 pub(crate) use listening::Listening;
 
@@ -52,6 +55,7 @@ use admission::{Admission, RefusalReason};
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, Rights};
 use chinwag_crdt::Verifier;
+use chinwag_membership::Route;
 use connection::Peer;
 use door::Shared;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +75,8 @@ const DIAL_STAGGER_MS: u64 = 250;
 const LANES_MS_MAX: u64 = 5_000;
 /// How long a replaced connection stays open, so that the other end can finish opening the new one.
 const RETIRE_MS: u64 = 1_000;
+/// How long a retired connection may take to deliver its last frames: a few megabytes on a slow line.
+const DRAIN_MS_MAX: u64 = 30_000;
 /// How long closing may take: queued frames are written, and the peer reads them and closes.
 const LEAVE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
@@ -85,7 +91,7 @@ const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each walk and for a bootstrap in
 /// either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256 KiB for each,
-/// also before admission: 192 MiB at worst for 32 strangers.
+/// also before admission: with those for circuits, 320 MiB at worst for 32 strangers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_WALKS_MAX + 1);
 /// How long a connection keeps its place in a full admission queue.
 const ADMISSION_MS_SURE: u64 = 1_000;
@@ -107,6 +113,8 @@ pub struct NetworkConfig {
     pub(crate) records: Records,
     /// The node's. The connections' tasks check signatures ahead of it.
     pub verifier: Verifier,
+    /// Whether this node relays for other members.
+    pub relays: bool,
 }
 
 /// Why the network could not start. No listener is left open.
@@ -154,9 +162,15 @@ pub enum DisconnectReason {
     /// No data arrived for too long.
     #[error("timed out")]
     TimedOut,
-    /// The peer's process restarted and has connected again; or another connection had replaced this one, and was lost first.
+    /// The peer's process restarted or moved, and has connected again; or another connection had replaced this one, and was lost first.
     #[error("superseded")]
     Superseded,
+    /// This machine has lost the connection's address.
+    #[error("this machine has lost its address")]
+    Moved,
+    /// The connection to its relay has ended.
+    #[error("the relay is lost")]
+    RelayLost,
     /// The peer violated the lanes' protocol, as described.
     #[error("misbehaved: {0}")]
     Misbehaved(&'static str),
@@ -191,6 +205,24 @@ pub enum DialFailure {
     Other(String),
 }
 
+/// How a peer is connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Path {
+    /// Directly, or through which relay.
+    pub route: Route,
+    /// The peer's address on a direct connection: the one dialled, or the source of its connection.
+    pub address: Option<Address>,
+    /// Whether we dialled.
+    pub dialled: bool,
+}
+
+impl Path {
+    /// Whether it has no relay.
+    pub fn is_direct(&self) -> bool {
+        !matches!(self.route, Route::Relay(_))
+    }
+}
+
 /// An event or a frame from the network.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Happening {
@@ -201,15 +233,29 @@ pub enum Happening {
     Connected {
         /// The peer.
         peer: NodeId,
-        /// The peer's address: the one dialled, or the source of its connection.
-        address: Address,
-        /// Whether we dialled.
-        dialled: bool,
+        /// How it is connected.
+        path: Path,
         /// The grant that the peer has shown.
         grant: Box<Grant>,
         /// The role that counts for it.
         rights: Rights,
     },
+    /// Another connection to a peer has taken over.
+    Rerouted {
+        /// The peer.
+        peer: NodeId,
+        /// The new path.
+        path: Path,
+    },
+    /// A peer across the internet has reported the address from which our packets reach it.
+    Seen {
+        /// The peer.
+        by: NodeId,
+        /// Our address, as it claims.
+        at: Address,
+    },
+    /// A network interface has gained or lost an address. Running dials get no result.
+    Moved,
     /// The last connection to a peer is gone, and all its frames have been delivered.
     Disconnected {
         /// The peer.
@@ -275,10 +321,17 @@ impl Network {
         route.ok_or(SendError::NotConnected)?.push(lane, slot, bytes)
     }
 
-    /// Dials `peer` at these addresses. The result is one [`Happening::Connected`] or [`Happening::DialFailed`]. Has no effect
-    /// while the peer is connected or being dialled. False if too many requests are queued.
+    /// Dials `peer` at these addresses. The result is one [`Happening::Connected`] or [`Happening::DialFailed`]. For a relayed
+    /// peer it is [`Happening::Rerouted`] or none. Has no effect while the peer is connected directly, or being dialled at the same
+    /// addresses. False if too many requests are queued.
     pub fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
+    }
+
+    /// Dials `peer` through one relay after the other. The result is [`Happening::Connected`] or none. A connection through a relay
+    /// that isn't listed is closed first; any other one stays, and nothing is dialled.
+    pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
+        let _full = self.commands.try_send(Command::DialThrough(peer, relays));
     }
 
     /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a second. Further frames

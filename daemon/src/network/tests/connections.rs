@@ -172,9 +172,9 @@ async fn tcp_is_preferred_on_this_machine() {
     b.dial(&a);
     let address = b
         .until(|happening| match happening {
-            Happening::Connected { address, dialled, rights, .. } => {
-                assert!(*dialled && *rights == chinwag_base::Rights::Member);
-                Some(*address)
+            Happening::Connected { path, rights, .. } => {
+                assert!(path.dialled && *rights == chinwag_base::Rights::Member);
+                path.address
             }
             _ => None,
         })

@@ -6,7 +6,7 @@ use crate::network::address::to_multiaddr;
 use crate::network::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::network::door::bare;
 use crate::network::exchange::{self, Hello};
-use crate::network::handler::protocol;
+use crate::network::handler::Substream;
 use crate::network::{Happening, Inbox, Network, NetworkConfig, start};
 use chinwag_base::invite::Secret;
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, OverlayId, Role, WallTime};
@@ -142,6 +142,7 @@ pub(super) fn config(seed: u8, book: Arc<Book>, listen: &[&str]) -> NetworkConfi
         listen: listen.iter().map(|text| text.parse().unwrap()).collect(),
         admission: book,
         records,
+        relays: true,
         verifier: Verifier::default(),
     }
 }
@@ -158,14 +159,19 @@ impl Node {
 
     pub(super) async fn start_with(seed: u8, book: Arc<Book>, listen: &[&str]) -> Node {
         *book.me.lock().unwrap() = key(seed).id();
-        let (network, mut inbox) = start(config(seed, book.clone(), listen)).await.unwrap();
+        Node::start_as(config(seed, book.clone(), listen), book).await
+    }
+
+    pub(super) async fn start_as(config: NetworkConfig, book: Arc<Book>) -> Node {
+        let (id, listen) = (config.keypair.id(), config.listen.clone());
+        let (network, mut inbox) = start(config).await.unwrap();
         let Some(Happening::Listening(addresses)) = inbox.next().await else {
             panic!("listening comes first")
         };
         assert!(
             addresses.len() >= listen.len() && addresses.iter().all(|address| address.socket.port() != 0)
         );
-        Node { id: key(seed).id(), network, inbox, addresses, book }
+        Node { id, network, inbox, addresses, book }
     }
 
     pub(super) fn dial(&self, other: &Node) {
@@ -295,7 +301,7 @@ impl Raw {
     pub(super) async fn lanes(&mut self) -> [SubstreamBox; 3] {
         let mut lanes = Vec::new();
         for lane in Lane::ALL {
-            let (stream, agreed) = self.negotiate(protocol(lane).as_ref()).await;
+            let (stream, agreed) = self.negotiate(Substream::Lane(lane).as_ref()).await;
             assert!(agreed.is_some(), "{lane:?} is served");
             lanes.push(stream);
         }

@@ -4,5 +4,6 @@ mod admission;
 mod connections;
 mod frames;
 mod harness;
+mod relays;
 mod strangers;
 mod walks;

@@ -1,0 +1,280 @@
+//! The addresses of this node's record, and the kind of router in front of it.
+//!
+//! Each peer across the internet reports the address from which our packets reach it, as a STUN server does (RFC 8489). QUIC is
+//! dialled from the listening port, so behind a NAT that uses one public port for all destinations (RFC 4787, section 4.1), other
+//! members can dial that *seen address*. A peer that lies causes dials that fail.
+
+use chinwag_api::ReachKind;
+use chinwag_base::address::{Network, Transport};
+use chinwag_base::{Address, Moment, NodeId};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+/// How long a sighting outlives the connection to its peer, which may be restarting.
+const SIGHTING_LIFE: Duration = Duration::from_secs(60);
+/// Minimum time between two changes of the seen addresses: each one is gossiped to all members.
+const CHANGE_SPACING: Duration = Duration::from_secs(30);
+/// Seen addresses of one IP family: a machine may have two uplinks.
+const SEEN_MAX: usize = 2;
+
+/// The state of the port mapping.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum Mapping {
+    /// The router has not been asked.
+    #[default]
+    Unasked,
+    /// The router has refused, or has not answered.
+    Refused,
+    /// The router forwards these addresses; asked by this protocol.
+    Granted(&'static str, Vec<Address>),
+}
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Exposure {
+    listening: Vec<Address>,
+    /// From `--announce`.
+    announced: Vec<Address>,
+    mapping: Mapping,
+    /// Our address as each peer has reported it, and when that expires.
+    sightings: BTreeMap<NodeId, (Address, Moment)>,
+    seen: Vec<Address>,
+    next_change: Moment,
+    /// Whether a peer has connected from the internet since this node has an open address.
+    was_reached: bool,
+}
+
+impl Exposure {
+    pub(crate) fn new(announced: Vec<Address>) -> Self {
+        Exposure { announced, ..Exposure::default() }
+    }
+
+    /// Takes the listening addresses. With an address, what was learned about its network is lost.
+    pub(crate) fn listen(&mut self, listening: Vec<Address>) {
+        let lost =
+            self.listening.iter().filter(|old| old.network() < Network::Bridge && !listening.contains(old));
+        for lost in lost {
+            let is_other_family = |address: &Address| address.socket.is_ipv4() != lost.socket.is_ipv4();
+            // The peers of connections that survive confirm theirs in `update`.
+            self.sightings
+                .values_mut()
+                .filter(|(at, _)| !is_other_family(at))
+                .for_each(|(_, until)| *until = Moment::ZERO);
+            self.next_change = Moment::ZERO;
+        }
+        self.listening = listening;
+    }
+
+    pub(crate) fn sight(&mut self, now: Moment, by: NodeId, at: Address) {
+        if at.is_public() && at.is_usable() {
+            self.sightings.insert(by, (at, now + SIGHTING_LIFE));
+        }
+    }
+
+    /// Notes that a peer has connected from the internet.
+    pub(crate) fn reach(&mut self) {
+        self.was_reached |= self.open().is_some();
+    }
+
+    pub(super) fn map(&mut self, mapping: Mapping) {
+        self.mapping = mapping;
+    }
+
+    /// Expires sightings, and chooses the seen addresses. `is_connected` is true of peers with a direct connection.
+    pub(crate) fn update(&mut self, now: Moment, is_connected: impl Fn(&NodeId) -> bool) {
+        self.sightings.retain(|by, (_, until)| {
+            if is_connected(by) {
+                *until = now + SIGHTING_LIFE;
+            }
+            now < *until
+        });
+        self.was_reached &= self.open().is_some();
+        let seen: Vec<Address> =
+            [true, false].into_iter().flat_map(|is_v4| self.choose_seen(is_v4)).collect();
+        if seen != self.seen && (now >= self.next_change || self.seen.is_empty()) {
+            (self.seen, self.next_change) = (seen, now + CHANGE_SPACING);
+        }
+    }
+
+    /// The IP addresses that most peers see, each with the port that most see. Without such a port, the listening one is a guess.
+    fn choose_seen(&self, is_v4: bool) -> Vec<Address> {
+        let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
+        let ips = self.translated().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
+        let ips: BTreeSet<IpAddr> = by_frequency(ips).into_iter().take(SEEN_MAX).map(|(ip, _)| ip).collect();
+        let with_port = |ip| {
+            let quic = self.translated().filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
+            let port = match by_frequency(quic.map(|at| at.socket.port()))[..] {
+                [(port, _)] | [(port, 2..), ..] => port,
+                _ => own_port,
+            };
+            Address::new(Transport::Quic, SocketAddr::new(ip, port))
+        };
+        ips.into_iter().map(with_port).collect()
+    }
+
+    /// The sightings at addresses that no interface has.
+    fn translated(&self) -> impl Iterator<Item = Address> + '_ {
+        // IPv6 has no NAT: a peer sees a temporary address of an interface, which is not announced.
+        let is_own = |at: &Address| {
+            self.listening.iter().any(|own| {
+                own.socket.ip() == at.socket.ip() || own.network() == Network::Public6 && at.socket.is_ipv6()
+            })
+        };
+        self.sightings.values().map(|(at, _)| *at).filter(move |at| !is_own(at))
+    }
+
+    pub(super) fn quic_port(&self, is_v4: bool) -> Option<u16> {
+        let is_quic = |own: &&Address| own.transport == Transport::Quic && own.socket.is_ipv4() == is_v4;
+        self.listening.iter().find(is_quic).map(|own| own.socket.port())
+    }
+
+    pub(super) fn listening(&self) -> &[Address] {
+        &self.listening
+    }
+
+    pub(super) fn mapping(&self) -> &Mapping {
+        &self.mapping
+    }
+
+    /// The mapped addresses, unless peers see another IP address: then a second NAT is in front of the router.
+    pub(super) fn mapped(&self) -> impl Iterator<Item = &Address> {
+        let mapped = if let Mapping::Granted(_, mapped) = &self.mapping { &mapped[..] } else { &[] };
+        let is_seen = |at: &Address| self.seen.iter().any(|seen| seen.socket.ip() == at.socket.ip());
+        mapped.iter().filter(move |at| at.is_public() && (self.seen.is_empty() || is_seen(at)))
+    }
+
+    /// The addresses of other machines that lead to this one without a knock.
+    pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Address> {
+        self.announced.iter().chain(self.mapped())
+    }
+
+    /// A public IPv4 address that needs no knock.
+    pub(super) fn open(&self) -> Option<SocketAddr> {
+        self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
+    }
+
+    /// The addresses for the record. Public ones come first, because a long list is cut at its end.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        let mut known = BTreeSet::new();
+        self.forwarded()
+            .chain(&self.seen)
+            .chain(&self.listening)
+            .copied()
+            .filter(|at| known.insert(*at))
+            .collect()
+    }
+
+    /// Whether a member with these addresses is behind another router, or on the internet.
+    pub(super) fn is_elsewhere(&self, addresses: &[Address]) -> bool {
+        let is_ours = |at: &Address| self.seen.iter().any(|seen| seen.socket.ip() == at.socket.ip());
+        addresses.iter().any(|at| at.network() == Network::Public && !is_ours(at))
+    }
+
+    pub(super) fn kind(&self) -> ReachKind {
+        let is_quic = |at: &Address| at.transport == Transport::Quic;
+        let keeps_port = |at: Address| self.quic_port(at.socket.is_ipv4()) == Some(at.socket.port());
+        let is_easy = match by_frequency(self.translated().filter(is_quic))[..] {
+            // An IPv6 firewall.
+            [] => true,
+            [(at, peers), ..] => peers > 1 || keeps_port(at),
+        };
+        match self.open() {
+            Some(_) if self.was_reached => ReachKind::Open,
+            Some(_) => ReachKind::Public,
+            None if self.sightings.is_empty() => ReachKind::Local,
+            None if !self.sightings.values().any(|(at, _)| is_quic(at)) => ReachKind::NoUdp,
+            None if is_easy => ReachKind::EasyNat,
+            None => ReachKind::HardNat,
+        }
+    }
+}
+
+/// Each value with its number of occurrences, the most frequent first.
+fn by_frequency<T: Ord>(values: impl Iterator<Item = T>) -> Vec<(T, usize)> {
+    let mut counts = BTreeMap::new();
+    values.for_each(|value| *counts.entry(value).or_default() += 1);
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LAN: &str = "192.168.1.10:7171";
+    const HOME: &str = "203.0.113.21:7171";
+
+    fn quic(socket: &str) -> Address {
+        Address::new(Transport::Quic, socket.parse().unwrap())
+    }
+
+    fn at(seconds: u64) -> Moment {
+        Moment::from_millis(seconds * 1_000)
+    }
+
+    fn seen_at(sightings: &[Address]) -> Exposure {
+        let mut exposure = Exposure::default();
+        exposure.listen(vec![quic(LAN)]);
+        for (n, address) in sightings.iter().enumerate() {
+            exposure.sight(at(0), NodeId::from_bytes([n as u8; 32]), *address);
+        }
+        exposure.update(at(0), |_| true);
+        exposure
+    }
+
+    #[test]
+    fn sightings_give_the_address_and_the_kind_of_router() {
+        let [home, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
+        let tcp = Address { transport: Transport::Tcp, ..one };
+        for (sightings, seen, kind) in [
+            (&[][..], &[][..], ReachKind::Local),
+            (&[quic("10.0.0.1:7171"), quic("203.0.113.9:0")], &[], ReachKind::Local),
+            (&[home], &[home], ReachKind::EasyNat),
+            (&[one, one], &[one], ReachKind::EasyNat),
+            (&[one], &[one], ReachKind::HardNat),
+            (&[one, two], &[home], ReachKind::HardNat),
+            (&[tcp], &[home], ReachKind::NoUdp),
+        ] {
+            let exposure = seen_at(sightings);
+            assert_eq!((&exposure.seen[..], exposure.kind()), (seen, kind), "{sightings:?}");
+        }
+    }
+
+    #[test]
+    fn a_lying_peer_displaces_no_address_and_changes_the_record_twice_a_minute() {
+        let mut exposure = seen_at(&[quic(HOME)]);
+        let mut records = BTreeSet::new();
+        for second in 0..60 {
+            exposure.sight(at(second), NodeId::from_bytes([9; 32]), quic(&format!("198.51.100.{second}:1")));
+            exposure.update(at(second), |_| true);
+            assert!(exposure.addresses().contains(&quic(HOME)));
+            records.insert(exposure.addresses());
+        }
+        assert_eq!(records.len(), 2);
+    }
+
+    #[test]
+    fn a_seen_address_ends_a_minute_after_its_peer_or_with_a_move() {
+        let mut exposure = seen_at(&[quic(HOME)]);
+        exposure.update(at(59), |_| false);
+        assert_eq!(exposure.addresses(), [quic(HOME), quic(LAN)]);
+        exposure.update(at(60), |_| false);
+        assert_eq!(exposure.addresses(), [quic(LAN)]);
+        let mut exposure = seen_at(&[quic(HOME)]);
+        exposure.listen(vec![quic("10.0.0.2:7171")]);
+        exposure.update(at(1), |_| false);
+        assert_eq!(exposure.addresses(), [quic("10.0.0.2:7171")]);
+    }
+
+    #[test]
+    fn a_mapping_behind_a_second_nat_is_not_announced() {
+        for (mapped, is_open) in [(HOME, true), ("100.64.0.7:7171", false), ("198.51.100.1:7171", false)] {
+            let mut exposure = seen_at(&[quic(HOME)]);
+            exposure.map(Mapping::Granted("PCP", vec![quic(mapped)]));
+            assert_eq!(exposure.open().is_some(), is_open, "{mapped}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Legs: the substreams of which a circuit consists, see [`relay`](super::relay).
+
+use futures::{AsyncRead, AsyncWrite};
+use libp2p::Stream;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Which half of a circuit a leg is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LegKind {
+    /// From the dialler to the relay.
+    ToRelay,
+    /// From the relay to the target.
+    ToTarget,
+}
+
+/// A substream that counts towards its connection's limit of circuits until it is dropped.
+pub(super) struct Leg {
+    stream: Stream,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Leg {
+    pub(super) fn new(stream: Stream, place: OwnedSemaphorePermit) -> Self {
+        Leg { stream, _place: place }
+    }
+}
+
+impl AsyncRead for Leg {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Leg {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_close(cx)
+    }
+}

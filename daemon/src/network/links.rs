@@ -1,0 +1,174 @@
+//! The connections to one peer, and the choice of the one that carries frames.
+//!
+//! Both ends apply the same rule. A direct connection is better than a relayed one. Of two that were dialled at the same time,
+//! the one that the smaller id dialled is better; otherwise the newer one. The others *retire*: they deliver the frames that they
+//! have begun to write, and close.
+
+use super::address::source_for;
+use super::connection::{Connection, Leaving, Peer};
+use super::exchange::Introduced;
+use super::frame::{CUT_SHORT, is_timeout};
+use super::inbox::Told;
+use super::{DisconnectReason, Happening, Path, SIMULTANEOUS_MS};
+use chinwag_base::NodeId;
+use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
+use libp2p::swarm::{ConnectionError, ConnectionId};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// One established connection.
+pub(super) struct Link {
+    id: ConnectionId,
+    connection: Arc<Connection>,
+    path: Path,
+    /// This machine's address, for a direct connection to another machine.
+    source: Option<IpAddr>,
+    introduced: Introduced,
+    established: Instant,
+    /// All lanes are open.
+    ready: bool,
+}
+
+impl Link {
+    pub(super) fn new(
+        id: ConnectionId,
+        connection: Arc<Connection>,
+        path: Path,
+        introduced: Introduced,
+    ) -> Self {
+        let source = path.address.filter(|to| !to.is_loopback()).and_then(|to| source_for(to.socket.ip()));
+        Link { id, connection, path, source, introduced, established: Instant::now(), ready: false }
+    }
+
+    pub(super) fn id(&self) -> ConnectionId {
+        self.id
+    }
+
+    pub(super) fn path(&self) -> Path {
+        self.path
+    }
+
+    pub(super) fn source(&self) -> Option<IpAddr> {
+        self.source
+    }
+
+    /// The peer's instance.
+    pub(super) fn instance(&self) -> u64 {
+        self.introduced.instance
+    }
+
+    /// Why it ended, from its task's verdict and the transport's error.
+    pub(super) fn reason(&self, cause: Option<&ConnectionError>) -> DisconnectReason {
+        let by_transport = match cause {
+            Some(ConnectionError::KeepAliveTimeout) => Some(DisconnectReason::TimedOut),
+            Some(ConnectionError::IO(error)) if is_timeout(error) => Some(DisconnectReason::TimedOut),
+            Some(ConnectionError::IO(_)) => Some(DisconnectReason::Reset),
+            None => None,
+        };
+        match (self.connection.verdict(), by_transport) {
+            // If the whole connection ended, a truncated frame is not the peer's fault, and the transport's reason for a lane's
+            // end is more precise.
+            (
+                Some(DisconnectReason::Misbehaved(CUT_SHORT) | DisconnectReason::Reset) | None,
+                Some(reason),
+            ) => reason,
+            (Some(reason), _) => reason,
+            (None, None) => DisconnectReason::ClosedByUs,
+        }
+    }
+}
+
+/// All connections to one peer.
+#[derive(Default)]
+pub(super) struct Links {
+    all: Vec<Link>,
+    /// The peer and its path, as reported to the driver.
+    told: Option<(Arc<Peer>, Path)>,
+}
+
+impl Links {
+    pub(super) fn all(&self) -> &[Link] {
+        &self.all
+    }
+
+    /// The path of the connection in use.
+    pub(super) fn path(&self) -> Option<Path> {
+        self.told.as_ref().map(|(_, path)| *path)
+    }
+
+    /// Adds a connection whose lanes are not open yet, or returns why not.
+    pub(super) fn add(&mut self, link: Link) -> Result<(), &'static str> {
+        if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
+            return Err("too many connections to this peer");
+        }
+        // The peer would close the others.
+        if self.all.iter().any(|other| other.introduced.own_instance != link.introduced.own_instance) {
+            return Err("the other connections to this peer have shown another instance");
+        }
+        // A replaced dial has succeeded too. The two ends may differ on which of both is the newer one.
+        let is_twin = |other: &Link| {
+            other.path.dialled
+                && other.path.is_direct() == link.path.is_direct()
+                && other.instance() == link.instance()
+        };
+        if link.path.dialled && self.all.iter().any(is_twin) {
+            return Err("another dial of this peer has succeeded");
+        }
+        self.all.push(link);
+        Ok(())
+    }
+
+    /// Notes that the lanes of a connection are open. Returns `Connected` if it is the first one.
+    pub(super) fn open(
+        &mut self,
+        id: ConnectionId,
+        peer: NodeId,
+        is_cut: bool,
+    ) -> Option<(Happening, Arc<Peer>)> {
+        let link = self.all.iter_mut().find(|link| link.id == id)?;
+        link.ready = true;
+        let is_first = self.told.is_none();
+        let (shared, _) = self.told.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
+        link.connection.belong_to(shared.clone());
+        let Introduced { grant, rights, .. } = link.introduced.clone();
+        is_first.then(|| (Happening::Connected { peer, path: link.path, grant, rights }, shared.clone()))
+    }
+
+    /// Removes a connection. Returns `Disconnected` if it was the last open one.
+    pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<Told> {
+        self.all.retain(|link| link.id != id);
+        let (peer, _) = self.told.take_if(|_| !self.all.iter().any(|link| link.ready))?;
+        // A peer and its connections hold each other.
+        peer.set_connections(Vec::new());
+        Some((Happening::Disconnected { peer: peer.id, reason }, Some(peer)))
+    }
+
+    /// Selects the connection to use and retires the others. Returns `Rerouted` if the path has changed.
+    pub(super) fn choose(&mut self, me: NodeId) -> Option<Happening> {
+        let (peer, path) = self.told.as_mut()?;
+        let by_smaller = |link: &Link| link.path.dialled == (me < peer.id);
+        let better = |a: &&Link, b: &&Link| {
+            let apart = a.established.max(b.established) - a.established.min(b.established);
+            let is_simultaneous = apart < Duration::from_millis(SIMULTANEOUS_MS);
+            let worth = |link: &Link| {
+                let stays = link.connection.leaving() == Leaving::No;
+                (stays, link.path.is_direct(), is_simultaneous && by_smaller(link), link.established)
+            };
+            worth(a).cmp(&worth(b))
+        };
+        let ready = self.all.iter().filter(|link| link.ready);
+        let best = ready.clone().max_by(better)?;
+        let others = ready.filter(|link| link.id != best.id);
+        peer.set_connections(
+            [best].into_iter().chain(others.clone()).map(|link| link.connection.clone()).collect(),
+        );
+        others.for_each(|link| link.connection.leave(Leaving::Retired));
+        if best.connection.leaving() == Leaving::Retired {
+            // Its successor is gone, and it can't return to use.
+            peer.leave();
+        }
+        let has_changed = std::mem::replace(path, best.path) != best.path;
+        has_changed.then_some(Happening::Rerouted { peer: peer.id, path: best.path })
+    }
+}

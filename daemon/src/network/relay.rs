@@ -1,0 +1,154 @@
+//! Circuits: connections between two members through a third one, the relay.
+//!
+//! ```text
+//! dialler                       relay                         target
+//!    | -- /chinwag/relay/1 -----> |                              |
+//!    | -- the target's id ------> | -- /chinwag/circuit/1 -----> |
+//!    | <-- one byte: open ------- |                              |
+//!    | <========== Noise, Yamux, admission, lanes =============> |
+//! ```
+//!
+//! A circuit is two substreams of direct connections, between which the relay copies bytes. Its ends treat it as a TCP
+//! connection, so the relay can neither read nor change what it copies. Only members have connections to a relay, so it needs
+//! no reservations. It refuses a circuit by closing the substream.
+
+use super::Routes;
+use super::address::{peer_of, relay_of, through, to_node};
+use super::leg::{Leg, LegKind};
+use crate::lock;
+use chinwag_base::NodeId;
+use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
+use futures::future::{BoxFuture, Ready, ready};
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
+use libp2p::core::transport::{DialOpts, ListenerId, TransportError, TransportEvent};
+use libp2p::{Multiaddr, Transport};
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::timeout;
+
+/// How long a relay may take to open a circuit: three round trips.
+const OPEN_WITHIN: Duration = Duration::from_secs(3);
+/// How long one end may take no data. Unread data fills the window that the other end shares with its lanes.
+const STALL_MAX: Duration = Duration::from_secs(10);
+/// The relay's buffer for one direction.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// Takes the legs that peers open. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Relay {
+    routes: Routes,
+    places: Arc<Semaphore>,
+    incoming: mpsc::Sender<(NodeId, Leg)>,
+}
+
+/// The transport of the circuits that begin or end here.
+pub(super) struct Circuits {
+    routes: Routes,
+    listener: ListenerId,
+    incoming: mpsc::Receiver<(NodeId, Leg)>,
+}
+
+/// Without `relays` this node uses other relays, and refuses to be one.
+pub(super) fn new(routes: &Routes, relays: bool) -> (Relay, Circuits) {
+    let (sender, incoming) = mpsc::channel(ADMISSIONS_MAX);
+    let places = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
+    let relay = Relay { routes: routes.clone(), places, incoming: sender };
+    (relay, Circuits { routes: routes.clone(), listener: ListenerId::next(), incoming })
+}
+
+impl Relay {
+    /// Serves a leg that `peer` has opened, or drops it if there is no room.
+    pub(super) fn accept(&self, peer: NodeId, kind: LegKind, leg: Leg) {
+        match kind {
+            LegKind::ToTarget => drop(self.incoming.try_send((peer, leg))),
+            LegKind::ToRelay => {
+                if let Ok(place) = self.places.clone().try_acquire_owned() {
+                    tokio::spawn(serve(self.routes.clone(), leg, place));
+                }
+            }
+        }
+    }
+}
+
+/// The relay's side of a circuit, until one end closes it.
+async fn serve(routes: Routes, mut dialler: Leg, _place: OwnedSemaphorePermit) -> io::Result<()> {
+    let opening = async {
+        let mut id = [0; 32];
+        dialler.read_exact(&mut id).await?;
+        let target = open(&routes, NodeId::from_bytes(id), LegKind::ToTarget).await?;
+        send(&mut dialler, &[1]).await.map(|()| target)
+    };
+    let target = timeout(OPEN_WITHIN, opening).await??;
+    let ((from_dialler, to_dialler), (from_target, to_target)) = (dialler.split(), target.split());
+    tokio::select! {
+        ended = copy(from_dialler, to_target) => ended,
+        ended = copy(from_target, to_dialler) => ended,
+    }
+}
+
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        match from.read(&mut buffer).await? {
+            0 => return timeout(STALL_MAX, to.close()).await?,
+            len => timeout(STALL_MAX, send(&mut to, &buffer[..len])).await??,
+        }
+    }
+}
+
+async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    to.write_all(bytes).await?;
+    to.flush().await
+}
+
+async fn open(routes: &Routes, to: NodeId, kind: LegKind) -> io::Result<Leg> {
+    let peer = lock(routes).get(&to).cloned();
+    let leg = peer.and_then(|peer| peer.open_leg(kind)).ok_or(io::ErrorKind::NotConnected)?;
+    leg.await.map_err(|_| io::ErrorKind::NotConnected.into())
+}
+
+impl Transport for Circuits {
+    type Output = Leg;
+    type Error = io::Error;
+    type ListenerUpgrade = Ready<io::Result<Leg>>;
+    type Dial = BoxFuture<'static, io::Result<Leg>>;
+
+    fn listen_on(&mut self, _: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        Err(TransportError::MultiaddrNotSupported(address))
+    }
+
+    fn remove_listener(&mut self, _: ListenerId) -> bool {
+        false
+    }
+
+    fn dial(&mut self, address: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+        let Some((relay, target)) = relay_of(&address).zip(peer_of(&address).as_ref().and_then(to_node))
+        else {
+            return Err(TransportError::MultiaddrNotSupported(address));
+        };
+        let routes = self.routes.clone();
+        let opening = async move {
+            let mut leg = open(&routes, relay, LegKind::ToRelay).await?;
+            send(&mut leg, target.as_bytes()).await?;
+            leg.read_exact(&mut [0]).await.map(|()| leg)
+        };
+        Ok(async { timeout(OPEN_WITHIN, opening).await? }.boxed())
+    }
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
+        let Poll::Ready(Some((relay, leg))) = self.incoming.poll_recv(cx) else { return Poll::Pending };
+        Poll::Ready(TransportEvent::Incoming {
+            listener_id: self.listener,
+            upgrade: ready(Ok(leg)),
+            local_addr: through(&relay),
+            send_back_addr: through(&relay),
+        })
+    }
+}
