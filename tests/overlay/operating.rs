@@ -242,6 +242,11 @@ async fn a_file_that_has_grown_gives_its_room_back() {
 async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
     let ground = Ground::new();
     let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+    // It may know gamma only through beta so far.
+    eventually("alpha is connected to gamma", async || {
+        alpha.sees("gamma").await.and_then(|gamma| gamma.via).ok_or_else(String::new)
+    })
+    .await;
     alpha.write_everywhere(vec![set("greeting", "hello")]).await;
     for daemon in [&alpha, &beta, &gamma] {
         let trace = daemon.client.trace("greeting", &[]).await.unwrap();
