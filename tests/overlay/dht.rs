@@ -42,7 +42,7 @@ async fn held(daemon: &Daemon) -> Vec<DhtRow> {
 }
 
 /// Bytes that do not repeat, the same for the same seed.
-fn noise(len: usize, seed: u64) -> Vec<u8> {
+pub(crate) fn noise(len: usize, seed: u64) -> Vec<u8> {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut bytes = Vec::with_capacity(len + 8);
     while bytes.len() < len {

@@ -35,6 +35,8 @@ mod full_disk;
 mod harness;
 mod history;
 mod hostile;
+#[cfg(target_os = "linux")]
+mod internet;
 mod interop;
 mod isolated;
 mod lan;

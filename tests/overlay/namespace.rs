@@ -32,6 +32,20 @@ impl Namespace {
         ip(&[&["-n", &self.name], args].concat())
     }
 
+    /// Runs a command in this namespace. Its words are separated by spaces.
+    pub(crate) fn run(&self, command: &str) -> Result<(), String> {
+        ip(&["netns", "exec", &self.name].into_iter().chain(command.split_whitespace()).collect::<Vec<_>>())
+    }
+
+    /// Calls `make` on a thread in this namespace. The sockets and threads that it makes stay there.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn within<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
+        use std::os::fd::AsFd;
+        let namespace = std::fs::File::open(Path::new("/run/netns").join(&self.name)).unwrap();
+        let enter = || rustix::thread::move_into_link_name_space(namespace.as_fd(), None).map(|()| make());
+        std::thread::scope(|scope| scope.spawn(enter).join().unwrap().unwrap())
+    }
+
     /// The command prefix that runs a program in this namespace. It is replaced by the program, so its process id is
     /// the program's.
     pub(crate) fn program(&self) -> [&str; 4] {

@@ -22,11 +22,11 @@ pub(crate) mod log;
 mod luck;
 mod many_kills;
 #[cfg(target_os = "linux")]
-mod net;
+pub(crate) mod net;
 mod pauses;
 mod phase;
 #[cfg(target_os = "linux")]
-mod router;
+pub(crate) mod router;
 #[cfg(target_os = "linux")]
 mod soak;
 mod strangers;

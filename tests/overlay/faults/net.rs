@@ -46,7 +46,7 @@ impl Net {
         let (mut machines, mut devices) = (Vec::new(), Vec::new());
         for (n, name) in NAMES.into_iter().enumerate() {
             let machine = Namespace::new(name)?;
-            devices.push(plug_in(&machine, n)?);
+            devices.push(plug_in(&machine, Self::address(n))?);
             machines.push(machine);
         }
         Ok(Net { router: Router::new(devices, seed), machines })
@@ -119,16 +119,16 @@ fn pairs(from: &[usize], to: &[usize]) -> impl Iterator<Item = (usize, usize)> {
     from.iter().flat_map(|&from| to.iter().map(move |&to| (from, to))).filter(|(from, to)| from != to)
 }
 
-/// Creates a machine's device and address. Returns the network's end of the device.
-fn plug_in(machine: &Namespace, number: usize) -> Result<SyncDevice, String> {
+/// Creates a machine's device `wan` and its address. Returns the network's end of the device.
+pub(crate) fn plug_in(machine: &Namespace, address: Ipv4Addr) -> Result<SyncDevice, String> {
     // Interface names have at most 15 bytes, and this one must be unique on the host for a moment.
     static DEVICES: AtomicUsize = AtomicUsize::new(0);
     let name = format!("cw{}t{}", std::process::id(), DEVICES.fetch_add(1, Ordering::Relaxed));
     let device = DeviceBuilder::new().name(&name).enable(false).build_sync();
     let device = device.map_err(|error| format!("{TUN}: {error}"))?;
     device.set_nonblocking(true).map_err(|error| error.to_string())?;
-    crate::namespace::ip(&["link", "set", &name, "netns", machine.name()])?;
-    machine.ip(&["addr", "add", &format!("{}/24", Net::address(number)), "dev", &name])?;
-    machine.ip(&["link", "set", &name, "mtu", &MTU.to_string(), "up"])?;
+    crate::namespace::ip(&["link", "set", &name, "netns", machine.name(), "name", "wan"])?;
+    machine.ip(&["addr", "add", &format!("{address}/24"), "dev", "wan"])?;
+    machine.ip(&["link", "set", "wan", "mtu", &MTU.to_string(), "up"])?;
     Ok(device)
 }

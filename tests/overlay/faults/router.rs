@@ -117,10 +117,12 @@ impl Wires {
     }
 }
 
-/// The machine that a packet is addressed to: machine `n` is 10.77.0.`n + 1`.
+/// The machine that a packet is addressed to: machine `n` is 10.77.0.`n + 1`, or 203.0.113.`n + 1`.
 fn destination(packet: &[u8]) -> Option<usize> {
     match *packet.get(..20)? {
-        [version_and_length, .., 10, 77, 0, last] if version_and_length >> 4 == 4 => {
+        [version_and_length, .., 10, 77, 0, last] | [version_and_length, .., 203, 0, 113, last]
+            if version_and_length >> 4 == 4 =>
+        {
             usize::from(last).checked_sub(1)
         }
         _ => None,

@@ -1,0 +1,147 @@
+//! A router's service for port mappings, which sets real nftables rules. Debian's miniupnpd refuses documentation addresses.
+
+use crate::namespace::Namespace;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, Mutex};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, UdpSocket};
+
+const LAN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
+/// PCP and NAT-PMP grant another port and a shorter lifetime than asked for, as a router may.
+const PORT: u16 = 27_171;
+const LIFETIME_S: u32 = 8;
+const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPConnection:1";
+
+pub(super) struct Gateway {
+    router: Arc<Namespace>,
+    external: Ipv4Addr,
+    /// By transport: the nftables rule, and how often it was requested.
+    rules: Mutex<BTreeMap<&'static str, (String, usize)>>,
+}
+
+impl Gateway {
+    /// Serves one protocol, `PCP`, `NAT-PMP` or `UPnP`, until the test's runtime ends.
+    pub(super) fn start(router: &Arc<Namespace>, external: Ipv4Addr, protocol: &str) -> Arc<Self> {
+        let gateway = Arc::new(Gateway { router: router.clone(), external, rules: Mutex::default() });
+        let port = if protocol == "UPnP" { 1900 } else { 5351 };
+        let udp = router.within(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap());
+        udp.join_multicast_v4(&Ipv4Addr::new(239, 255, 255, 250), &LAN).unwrap();
+        udp.set_nonblocking(true).unwrap();
+        let answer = match protocol {
+            "PCP" => Self::pcp,
+            "NAT-PMP" => Self::nat_pmp,
+            _ => Self::ssdp,
+        };
+        let this = gateway.clone();
+        tokio::spawn(async move {
+            let (udp, mut request) = (UdpSocket::from_std(udp).unwrap(), [0; 1_100]);
+            while let Ok((len, from)) = udp.recv_from(&mut request).await {
+                udp.send_to(&answer(&this, from.ip(), &request[..len]), from).await.unwrap();
+            }
+        });
+        tokio::spawn(gateway.clone().serve_http());
+        gateway
+    }
+
+    /// How often each mapping has been requested.
+    pub(super) fn requests(&self) -> Vec<usize> {
+        self.rules.lock().unwrap().values().map(|(_, requests)| *requests).collect()
+    }
+
+    /// Maps an external port to a client's port, or deletes the mapping.
+    fn map(&self, is_udp: bool, client: IpAddr, ports: Option<(u16, u16)>) {
+        let transport = if is_udp { "udp" } else { "tcp" };
+        let mut rules = self.rules.lock().unwrap();
+        let requests = rules.remove(transport).map_or(0, |(_, requests)| requests);
+        if let Some((external, internal)) = ports {
+            let rule = format!(
+                "; add rule router mapped iifname wan {transport} dport {external} dnat to {client}:{internal}"
+            );
+            rules.insert(transport, (rule, requests + 1));
+        }
+        let rules: String = rules.values().map(|(rule, _)| rule.as_str()).collect();
+        self.router.run(&format!("nft flush chain router mapped {rules}")).unwrap();
+    }
+
+    /// Grants a request with these fields. Returns the external port and the lifetime.
+    fn grant(&self, is_udp: bool, client: IpAddr, port: &[u8], lifetime: &[u8]) -> ([u8; 2], [u8; 4]) {
+        let is_wanted = lifetime != [0; 4];
+        self.map(is_udp, client, is_wanted.then(|| (PORT, u16::from_be_bytes([port[0], port[1]]))));
+        if is_wanted { (PORT.to_be_bytes(), LIFETIME_S.to_be_bytes()) } else { Default::default() }
+    }
+
+    /// RFC 6887, sections 7.2 and 11.1.
+    fn pcp(&self, client: IpAddr, request: &[u8]) -> Vec<u8> {
+        let (port, lifetime) = self.grant(request[36] == 17, client, &request[40..42], &request[4..8]);
+        let ip = self.external.to_ipv6_mapped().octets();
+        [&[2, 0x81, 0, 0][..], &lifetime, &[0; 16], &request[24..42], &port, &ip].concat()
+    }
+
+    /// RFC 6886, sections 3.2, 3.3 and 3.5.
+    fn nat_pmp(&self, client: IpAddr, request: &[u8]) -> Vec<u8> {
+        let head = |result| [0, 128 + request[1], 0, result, 0, 0, 0, 0];
+        match request {
+            [0, 0] => [&head(0)[..], &self.external.octets()].concat(),
+            [0, operation, ..] => {
+                let (port, lifetime) = self.grant(*operation == 1, client, &request[4..6], &request[8..12]);
+                [&head(0)[..], &request[4..6], &port, &lifetime].concat()
+            }
+            _ => head(1).into(),
+        }
+    }
+
+    fn ssdp(&self, _: IpAddr, _: &[u8]) -> Vec<u8> {
+        format!("HTTP/1.1 200 OK\r\nLOCATION: http://{LAN}:5000/device\r\n\r\n").into()
+    }
+
+    async fn serve_http(self: Arc<Self>) {
+        let listener = self.router.within(|| std::net::TcpListener::bind((LAN, 5000)).unwrap());
+        listener.set_nonblocking(true).unwrap();
+        let listener = TcpListener::from_std(listener).unwrap();
+        while let Ok((mut stream, from)) = listener.accept().await {
+            let mut request = Vec::new();
+            let is_whole = |r: &[u8]| {
+                r.starts_with(b"GET") && r.ends_with(b"\r\n\r\n") || r.trim_ascii().ends_with(b"Envelope>")
+            };
+            while !is_whole(&request) && stream.read_buf(&mut request).await.unwrap() > 0 {}
+            let body = self.upnp(from.ip(), &String::from_utf8_lossy(&request));
+            stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes()).await.unwrap();
+        }
+    }
+
+    fn upnp(&self, client: IpAddr, request: &str) -> String {
+        let tag = |name: &str, inner: &str| format!("<{name}>{inner}</{name}>");
+        let nest =
+            |names: &str, inner: String| names.rsplit('/').fold(inner, |inner, name| tag(name, &inner));
+        let after = |mark: &str| request.split(mark).nth(1).unwrap().split(['<', '"']).next().unwrap();
+        if request.starts_with("GET /device") {
+            let service =
+                tag("serviceType", SERVICE) + &tag("SCPDURL", "/actions") + &tag("controlURL", "/control");
+            return nest("root/device/serviceList/service", service);
+        }
+        if request.starts_with("GET /actions") {
+            let argument = |name: &&str| tag("argument", &(tag("name", name) + &tag("direction", "in")));
+            let action = |name, arguments: &[&str]| {
+                tag(
+                    "action",
+                    &(tag("name", name)
+                        + &tag("argumentList", &arguments.iter().map(argument).collect::<String>())),
+                )
+            };
+            let all = ["NewProtocol", "NewExternalPort", "NewInternalPort"];
+            return nest(
+                "scpd/actionList",
+                action("AddPortMapping", &all) + &action("DeletePortMapping", &all[..2]),
+            );
+        }
+        let action = after(&format!("{SERVICE}#"));
+        if action != "GetExternalIPAddress" {
+            let port = |name| after(name).parse().unwrap();
+            let ports =
+                (action == "AddPortMapping").then(|| (port("<NewExternalPort>"), port("<NewInternalPort>")));
+            self.map(after("<NewProtocol>") == "UDP", client, ports);
+        }
+        nest(&format!("Envelope/Body/{action}Response/NewExternalIPAddress"), self.external.to_string())
+    }
+}

@@ -1,0 +1,84 @@
+//! Members behind routers, in an internet of network namespaces. Needs root and nftables; says that it is skipped otherwise.
+//!
+//! The tests assert routes, data and accusations. They print each time beside its goal; `membership/src/scenarios/nat.rs` asserts
+//! times, in virtual time.
+//!
+//! ```text
+//! cargo test --test overlay internet:: -- --nocapture
+//! ```
+
+mod direct;
+mod gateway;
+mod mapped;
+mod meeting;
+mod relayed;
+mod testbed;
+
+use crate::harness::{agree, eventually, incr, so};
+use chinwag_api::Via;
+use std::cell::Cell;
+use std::time::Duration;
+use testbed::Host;
+
+const DIRECT: &str = "direct";
+
+/// What `members` shows under VIA.
+async fn via(host: &Host, peer: &Host) -> Option<String> {
+    let member = host.sees(&peer.name).await?;
+    if member.via? == Via::Direct { Some(DIRECT.into()) } else { member.relay }
+}
+
+/// Waits until all pairs of these hosts are connected by one of these routes.
+async fn connected(hosts: &[&Host], routes: &[&str]) {
+    for host in hosts {
+        for peer in hosts.iter().filter(|peer| peer.name != host.name) {
+            eventually(&format!("{} reaches {} by {routes:?}", host.name, peer.name), async || {
+                let via = via(host, peer).await;
+                so(via.as_deref().is_some_and(|via| routes.contains(&via)), || format!("{via:?}"))
+            })
+            .await;
+        }
+    }
+}
+
+/// Waits until the line of `status` about this machine's reach contains `words`.
+async fn reach_says(host: &Host, words: &str) {
+    eventually(&format!("{} says {words:?}", host.name), async || {
+        let out = host.type_in("status").await.out;
+        so(out.lines().any(|line| line.starts_with("reach ") && line.contains(words)), || out)
+    })
+    .await;
+}
+
+/// Runs `scenario` while clients of all hosts write, and checks that every write arrives everywhere.
+async fn under_load<T>(hosts: &[&Host], writes_min: u64, scenario: impl Future<Output = T>) -> T {
+    let is_over = Cell::new(false);
+    let scenario = async { (scenario.await, is_over.set(true)).0 };
+    let write = async {
+        let mut writes = 0;
+        while !is_over.get() || writes < writes_min {
+            hosts[writes as usize % hosts.len()].write(vec![incr("load", 1)]).await.unwrap();
+            writes += 1;
+            tokio::time::sleep(Duration::from_millis(2 * hosts.len().pow(2) as u64)).await;
+        }
+        writes
+    };
+    let (result, writes) = tokio::join!(scenario, write);
+    for host in hosts {
+        eventually(&format!("{} has {writes} writes", host.name), async || {
+            let out = host.type_in("get load").await.out;
+            so(out.trim() == writes.to_string(), || out)
+        })
+        .await;
+    }
+    result
+}
+
+async fn all_agree(hosts: &[&Host]) {
+    agree(&hosts.iter().map(|host| &***host).collect::<Vec<_>>()).await;
+}
+
+fn figure(what: &str, took: Duration, goal_s: u64) {
+    let verdict = if took <= Duration::from_secs(goal_s) { "met" } else { "MISSED" };
+    eprintln!("reach: {what}: {:.2} s (goal {goal_s} s, {verdict})", took.as_secs_f64());
+}

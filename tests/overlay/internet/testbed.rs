@@ -1,0 +1,179 @@
+//! An internet of network namespaces: servers, and routers with Linux's NAT and laptops behind them.
+//!
+//! Site `n` has the address 203.0.113.`n + 1` (RFC 5737). A round trip takes 60 ms between two routers, and 30 ms to a server. All
+//! routers use 192.168.1.0/24, as many homes do. No namespace has a link to this machine's network.
+
+use crate::faults::net::plug_in;
+use crate::faults::router::Router;
+use crate::harness::{Daemon, Ground, Told};
+use crate::namespace::Namespace;
+use crate::settings::{is_strict, skip};
+use std::net::Ipv4Addr;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// One way between a router and the backbone.
+const ACCESS_DELAY: Duration = Duration::from_millis(15);
+/// One internet at a time: a thread of the test forwards its packets, and on a crowded machine members would suspect each other.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+/// What has a public address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Site {
+    /// A host without a NAT.
+    Server,
+    /// A router that keeps ports.
+    Easy,
+    /// A router that takes a random port for each destination.
+    Hard,
+    /// A router that blocks UDP.
+    Hotel,
+}
+
+pub(super) struct Internet {
+    // First, because devices must be closed before their namespaces are removed.
+    backbone: Router,
+    sites: Vec<(Site, Arc<Namespace>)>,
+    last_laptop: AtomicU8,
+    _turn: SemaphorePermit<'static>,
+}
+
+/// A machine with its daemon. Each has a ground of its own, so that daemons can't meet through the runtime directory.
+pub(super) struct Host {
+    daemon: Daemon,
+    ground: Ground,
+    machine: Arc<Namespace>,
+    /// The last byte of its private address.
+    number: u8,
+}
+
+impl Internet {
+    /// `None`, with a printed reason, without root, `/dev/net/tun` or nftables.
+    pub(super) async fn new(sites: &[Site]) -> Option<Self> {
+        let turn = TURN.acquire().await.unwrap();
+        Self::build(sites, turn).inspect_err(|why| skip(why, is_strict())).ok()
+    }
+
+    fn build(kinds: &[Site], turn: SemaphorePermit<'static>) -> Result<Self, String> {
+        let (mut sites, mut devices) = (Vec::new(), Vec::new());
+        for (n, &kind) in kinds.iter().enumerate() {
+            let site = Namespace::new("site")?;
+            devices.push(plug_in(&site, Self::address(n))?);
+            site.run("ip route add default dev wan")?;
+            if kind != Site::Server {
+                make_router(&site, kind)?;
+            }
+            sites.push((kind, Arc::new(site)));
+        }
+        let backbone = Router::new(devices, 1);
+        let delay = |n: usize| if kinds[n] == Site::Server { Duration::ZERO } else { ACCESS_DELAY };
+        for from in 0..kinds.len() {
+            (0..kinds.len())
+                .for_each(|to| backbone.change(from, to, |link| link.delay = delay(from) + delay(to)));
+        }
+        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10), _turn: turn })
+    }
+
+    pub(super) fn address(site: usize) -> Ipv4Addr {
+        Ipv4Addr::new(203, 0, 113, site as u8 + 1)
+    }
+
+    pub(super) fn site(&self, site: usize) -> &Arc<Namespace> {
+        &self.sites[site].1
+    }
+
+    /// Drops all packets between two sites, or lets them pass again.
+    pub(super) fn cut(&self, a: usize, b: usize, is_cut: bool) {
+        self.backbone.change(a, b, |link| link.cut = is_cut);
+        self.backbone.change(b, a, |link| link.cut = is_cut);
+    }
+
+    /// Empties a router's NAT table: Linux does when the interface goes down.
+    pub(super) fn reset_nat(&self, site: usize) {
+        for command in ["ip link set wan down", "ip link set wan up", "ip route add default dev wan"] {
+            self.site(site).run(command).unwrap();
+        }
+    }
+
+    /// Starts the first member of an overlay, on a server or behind a router.
+    pub(super) async fn found(&self, name: &str, site: usize, flags: &[&str]) -> Host {
+        self.start(name, site, flags, &["--init", "home"]).await
+    }
+
+    pub(super) async fn join(&self, name: &str, site: usize, inviter: &Host, flags: &[&str]) -> Host {
+        self.start(name, site, flags, &["--join", &inviter.invite().await]).await
+    }
+
+    async fn start(&self, name: &str, site: usize, flags: &[&str], once: &[&str]) -> Host {
+        let number = self.last_laptop.fetch_add(1, Ordering::Relaxed);
+        let machine = match &self.sites[site] {
+            (Site::Server, server) => server.clone(),
+            (_, router) => {
+                let laptop = Namespace::new(name).unwrap();
+                connect(&laptop, number, router).unwrap();
+                Arc::new(laptop)
+            }
+        };
+        let ground = Ground::new();
+        let daemon =
+            ground.start_under(&machine.program(), name, &[flags, &["--no-mdns"]].concat(), once).await;
+        Host { daemon, ground, machine, number }
+    }
+
+    /// Connects a laptop to another router, where it gets the same private address.
+    pub(super) fn carry(&self, laptop: &Host, to: usize) {
+        laptop.machine.run("ip link del eth0").unwrap();
+        connect(&laptop.machine, laptop.number, self.site(to)).unwrap();
+    }
+}
+
+fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
+    router.run("ip link add lan up type bridge forward_delay 0 mcast_snooping 0")?;
+    router.run("ip address add 192.168.1.1/24 dev lan")?;
+    router.within(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
+    let ports = if kind == Site::Hard { "fully-random" } else { "" };
+    let udp = if kind == Site::Hotel { "oifname wan meta l4proto udp drop;" } else { "" };
+    // Unasked packets are dropped without an error. With one, the router would remember their flow, and give the laptop's own
+    // dial another port.
+    router.run(&format!(
+        "nft table ip router {{
+            chain mapped {{ type nat hook prerouting priority dstnat; }};
+            chain leaving {{ type nat hook postrouting priority srcnat; oifname wan masquerade {ports}; }};
+            chain passing {{ type filter hook forward priority filter; {udp} }};
+            chain arriving {{ type filter hook input priority filter; iifname wan drop; }};
+        }}"
+    ))
+}
+
+fn connect(laptop: &Namespace, number: u8, router: &Namespace) -> Result<(), String> {
+    router.run(&format!(
+        "ip link add port{number} master lan up type veth peer name eth0 netns {}",
+        laptop.name()
+    ))?;
+    laptop.run("ip link set eth0 up")?;
+    laptop.run(&format!("ip address add 192.168.1.{number}/24 dev eth0"))?;
+    laptop.run("ip route add default via 192.168.1.1")
+}
+
+impl Host {
+    /// Runs `chinwag` on this machine.
+    pub(super) async fn type_in(&self, line: &str) -> Told {
+        self.ground.type_in(line).await
+    }
+}
+
+impl Deref for Host {
+    type Target = Daemon;
+    fn deref(&self) -> &Daemon {
+        &self.daemon
+    }
+}
+
+impl DerefMut for Host {
+    fn deref_mut(&mut self) -> &mut Daemon {
+        &mut self.daemon
+    }
+}
