@@ -1,47 +1,50 @@
-//! The time that the driver spends on each peer's requests for entries and cells.
+//! The time that the driver spends on each peer's requests for entries and cells, and on its copies of known entries.
 //!
-//! Such a request has a few bytes, and its answer takes up to a millisecond. So each peer has a token bucket of time: it holds
-//! [`ANSWER_BURST_MS_MAX`], and refills at [`ANSWER_PERCENT_MAX`] of the time that passes. While it is empty, the peer's bulk
+//! Both cost the peer nothing, and take up to a millisecond here. So each lane of a peer has a token bucket of time: it holds
+//! [`ANSWER_BURST_MS_MAX`], and refills at [`ANSWER_PERCENT_MAX`] of the time that passes. While it is empty, the lane's
 //! frames wait in the inbox. A new connection doesn't refill it.
 
 use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_PERCENT_MAX};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most that one answer is charged. If it took longer, this process was paused.
+/// The most that one frame is charged. If it took longer, this process was paused.
 const CHARGE_MAX: Duration = Duration::from_millis(20);
+
+/// A lane of a peer.
+type Source = (NodeId, Lane);
 
 #[derive(Debug, Default)]
 pub(crate) struct Budgets {
     /// When each bucket is full again.
-    full_at: BTreeMap<NodeId, Moment>,
+    full_at: BTreeMap<Source, Moment>,
     /// Until when each empty bucket stays empty.
-    empty_until: BTreeMap<NodeId, Moment>,
+    empty_until: BTreeMap<Source, Moment>,
 }
 
 impl Budgets {
-    /// Charges a peer for an answer. Returns whether its bucket is empty now.
-    pub(crate) fn charge(&mut self, peer: NodeId, now: Moment, took: Duration) -> bool {
+    /// Charges a lane for a frame. Returns whether its bucket is empty now.
+    pub(crate) fn charge(&mut self, source: Source, now: Moment, took: Duration) -> bool {
         let refill = |time: Duration| time * 100 / ANSWER_PERCENT_MAX;
         self.full_at.retain(|_, at| *at > now);
-        let full_at = self.full_at.entry(peer).or_insert(now);
+        let full_at = self.full_at.entry(source).or_insert(now);
         *full_at += refill(took.min(CHARGE_MAX));
         let debt = full_at.since(now).checked_sub(refill(Duration::from_millis(ANSWER_BURST_MS_MAX)));
-        self.empty_until.extend(debt.map(|debt| (peer, now + debt)));
+        self.empty_until.extend(debt.map(|debt| (source, now + debt)));
         debt.is_some()
     }
 
-    /// When [`Self::pop_refilled`] returns the next peer.
+    /// When [`Self::pop_refilled`] returns the next lane.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.empty_until.values().min().copied()
     }
 
-    /// A peer whose bucket is no longer empty.
-    pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<NodeId> {
-        let peer = *self.empty_until.iter().find(|(_, until)| **until <= now)?.0;
-        self.empty_until.remove(&peer);
-        Some(peer)
+    /// A lane whose bucket is no longer empty.
+    pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<Source> {
+        let source = *self.empty_until.iter().find(|(_, until)| **until <= now)?.0;
+        self.empty_until.remove(&source);
+        Some(source)
     }
 }
 
@@ -49,7 +52,7 @@ impl Budgets {
 mod tests {
     use super::*;
 
-    const PEER: NodeId = NodeId::from_bytes([1; 32]);
+    const PEER: Source = (NodeId::from_bytes([1; 32]), Lane::Bulk);
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
@@ -65,7 +68,11 @@ mod tests {
         }
         let allowed = ANSWER_BURST_MS_MAX + 1_000 * u64::from(ANSWER_PERCENT_MAX);
         assert!(answers.abs_diff(allowed) <= 1, "{answers}");
-        assert!(!budgets.charge(NodeId::from_bytes([2; 32]), now, MS), "each peer has its own bucket");
+        assert!(
+            !budgets.charge((NodeId::from_bytes([2; 32]), Lane::Bulk), now, MS),
+            "each peer has its own bucket"
+        );
+        assert!(!budgets.charge((PEER.0, Lane::Gossip), now, MS), "and each lane");
     }
 
     #[test]

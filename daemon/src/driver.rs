@@ -245,11 +245,11 @@ impl Driver {
         }
     }
 
-    /// Resumes the bulk lanes of peers that have a budget again. Returns when the next one has.
+    /// Resumes the lanes that have a budget again. Returns when the next one has.
     fn resume_peers(&mut self, now: Moment) -> Option<Moment> {
         let (_, inbox) = self.network.as_mut()?;
-        while let Some(peer) = self.turn.budgets.pop_refilled(now) {
-            inbox.pause_bulk(peer, false);
+        while let Some((peer, lane)) = self.turn.budgets.pop_refilled(now) {
+            inbox.pause(peer, lane, false);
         }
         self.turn.budgets.next_deadline()
     }
@@ -305,13 +305,15 @@ impl Driver {
         match happening {
             Happening::Frame { peer, lane, bytes } => {
                 lock(&self.gauges).in_bytes += bytes.len() as u64;
-                let requests = self.node.gossip().requests();
+                let fruitless = self.node.gossip().fruitless();
                 self.handle(now, Input::Frame { from: peer, lane, bytes });
                 if let Some((_, inbox)) = &mut self.network {
                     let took = clock::now().since(now);
                     inbox.charge(&peer, now, took);
-                    if self.node.gossip().requests() > requests && self.turn.budgets.charge(peer, now, took) {
-                        inbox.pause_bulk(peer, true);
+                    if self.node.gossip().fruitless() > fruitless
+                        && self.turn.budgets.charge((peer, lane), now, took)
+                    {
+                        inbox.pause(peer, lane, true);
                     }
                 }
             }

@@ -46,6 +46,8 @@ pub(crate) struct Broadcast {
     grafted: BTreeMap<NodeId, Moment>,
     /// Until when entries are wanted along two paths, because one had to be fetched.
     doubled_until: Option<Moment>,
+    /// Pushed or forwarded messages without a new entry so far.
+    fruitless: u64,
     /// By the first dot of each bundle.
     copies: BTreeMap<Dot, Copies>,
     /// The dots in `copies`, oldest first.
@@ -62,6 +64,14 @@ struct Copies {
 
 /// Sending.
 impl Broadcast {
+    pub(crate) fn fruitless(&self) -> u64 {
+        self.fruitless
+    }
+
+    pub(crate) fn count_fruitless(&mut self) {
+        self.fruitless += 1;
+    }
+
     /// Sends this node's own durable entries.
     pub(crate) fn push(&mut self, cx: &mut Context, state: &State, own: Vec<Arc<Bundle>>) {
         if own.is_empty() {

@@ -289,9 +289,10 @@ impl Gossip {
         self.anti_entropy.coming()
     }
 
-    /// The number of requests for entries or cells that peers have sent. Answers are expensive, so the driver limits their time.
-    pub fn requests(&self) -> u64 {
-        self.anti_entropy.requests()
+    /// The number of received messages that took work and brought no new entry: requests for entries or cells, and bundles that
+    /// were known or refused. A peer can repeat them for free, so the driver limits their time.
+    pub fn fruitless(&self) -> u64 {
+        self.anti_entropy.requests() + self.broadcast.fruitless()
     }
 
     /// The wall-clock time at the last input.
@@ -368,7 +369,7 @@ impl Gossip {
     fn on_bundles(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>, path: Path) {
         let is_relayed = matches!(path, Path::Relayed { .. });
         let (mut durable, mut copies, mut news) = (BTreeSet::new(), Vec::new(), Vec::new());
-        let (mut dropped, mut forbidden) = (0, None);
+        let (mut dropped, mut forbidden, mut has_new) = (0, None, false);
         for bundle in bundles {
             let (first, author) = (bundle.first(), bundle.author());
             if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
@@ -397,6 +398,7 @@ impl Gossip {
                         continue;
                     }
                 }
+                has_new = true;
                 // An entry that will be refused never enters the clock, so it could circulate for ever.
                 let goes_on = is_relayed
                     && !self.broadcast.was_forwarded(&bundle)
@@ -409,6 +411,9 @@ impl Gossip {
             }
         }
         let Gossip { cx, state, broadcast, .. } = self;
+        if !has_new {
+            broadcast.count_fruitless();
+        }
         if let Some((dot, rights)) = forbidden {
             cx.refuse_forbidden(from, dot, &rights);
         }

@@ -40,13 +40,13 @@ struct Queue {
     is_waiting: bool,
     /// The driver's time for its frames, halved every second.
     cost: Duration,
-    /// Whether its bulk frames have to wait.
-    is_paused: bool,
+    /// Whether the frames of each lane have to wait.
+    is_paused: [bool; 3],
 }
 
 impl Queue {
     fn can_deliver(&self, lane: Lane) -> bool {
-        !(self.lanes[lane as usize].is_empty() || self.is_paused && lane == Lane::Bulk)
+        !(self.lanes[lane as usize].is_empty() || self.is_paused[lane as usize])
     }
 
     fn is_ready(&self) -> bool {
@@ -203,11 +203,11 @@ impl Inbox {
         }
     }
 
-    /// Holds back a peer's bulk frames, or delivers them again. They are dropped if the peer disconnects meanwhile.
-    pub fn pause_bulk(&mut self, peer: NodeId, is_paused: bool) {
+    /// Holds back the frames of a peer's lane, or delivers them again. They are dropped if the peer disconnects meanwhile.
+    pub fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
         let queues = &mut *lock(&self.frames.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };
-        queue.is_paused = is_paused;
+        queue.is_paused[lane as usize] = is_paused;
         if queue.is_ready() {
             queues.ready.insert(peer);
         } else {
@@ -327,11 +327,11 @@ mod tests {
     fn a_paused_bulk_lane_delays_no_other_lane() {
         let (frames, mut inbox, [peer], _events) = connected();
         frames.put(&peer, Lane::Bulk, vec![1]);
-        inbox.pause_bulk(peer.id, true);
+        inbox.pause(peer.id, Lane::Bulk, true);
         Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
         let lanes = |inbox: &mut Inbox| std::iter::from_fn(|| Some(next(inbox)?.1)).collect::<Vec<_>>();
         assert_eq!(lanes(&mut inbox), [Lane::Probe, Lane::Gossip]);
-        inbox.pause_bulk(peer.id, false);
+        inbox.pause(peer.id, Lane::Bulk, false);
         assert_eq!(lanes(&mut inbox), [Lane::Bulk, Lane::Bulk]);
     }
 

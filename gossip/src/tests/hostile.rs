@@ -401,3 +401,15 @@ fn two_versions_of_one_write_name_their_author() {
     let forked = dot(1, 9, 1);
     assert!(world.count(|event| matches!(event, Event::Forked { dot } if *dot == forked)) > 0);
 }
+
+#[test]
+fn copies_of_a_bundle_count_as_fruitless() {
+    let mut world = World::new(2, 74);
+    world.run(1_000 * MS);
+    let before = world.gossip(0).fruitless();
+    for copies in 0..3 {
+        let message = Message::Push { bundles: vec![signed(deletion(dot(1, 9, 1)))] };
+        world.handle(0, Input::Message { from: id(1), message });
+        assert_eq!(world.gossip(0).fruitless(), before + copies);
+    }
+}
