@@ -127,6 +127,8 @@ pub(crate) struct Turn {
     budgets: Budgets,
     /// Whether this process was paused since it last took frames.
     was_stalled: bool,
+    /// When it last stopped taking frames.
+    frames_ended: Moment,
     departed: bool,
     ending: Ending,
     leave_by: Option<Moment>,
@@ -171,6 +173,7 @@ impl Driver {
             self.note_stall(began.since(deadline));
             self.wake(woken);
             let is_busy = self.take_frames(began);
+            self.turn.frames_ended = clock::now();
             self.take_the_rest();
             let now = clock::now();
             if self.node.next_deadline().is_some_and(|d| d <= now) {
@@ -256,8 +259,13 @@ impl Driver {
 
     /// Handles waiting frames. Returns whether more may be waiting.
     fn take_frames(&mut self, began: Moment) -> bool {
-        let until =
-            began + if std::mem::take(&mut self.turn.was_stalled) { STALL_MIN / 2 } else { FRAMES_FOR };
+        let share = if std::mem::take(&mut self.turn.was_stalled) {
+            STALL_MIN
+        } else {
+            // Many waiting clients make the rest of a turn long, and their answers are among the frames.
+            began.since(self.turn.frames_ended).min(FRAMES_FOR * self.turn.replies.len() as u32)
+        };
+        let until = began + share.clamp(FRAMES_FOR, STALL_MIN / 2);
         for _ in 0..FRAMES_PER_TURN {
             let Some((_, inbox)) = &mut self.network else { return false };
             let Some(happening) = inbox.try_next() else { return false };
