@@ -20,7 +20,7 @@ use crate::state::State;
 use crate::{Abandoned, Event, Message, Refusal};
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Change, Dot, Extent, Promise, Replaced, Replica, Row, Slice, Symbol};
+use chinwag_crdt::{Change, Dot, Extent, Promise, Read, Replaced, Replica, Row, Slice, Symbol};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ struct Request {
     progress_told: Moment,
     method: Method,
     /// The last key from which this session deleted values.
-    replaced: Option<Key>,
+    replaced: Option<Replaced>,
 }
 
 /// How the differing cells are found.
@@ -472,6 +472,21 @@ impl Rows {
     }
 }
 
+/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for `rows`: the
+/// cell may have gained values since.
+fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
+    let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Joined(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
+    saved.key == now.key
+        && match (&saved.was, &now.was) {
+            (Read::Set(saved), Read::Set(now)) => {
+                BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
+            }
+            // The sum of the remaining shares is no value that a client has seen.
+            (Read::Counter(_), Read::Counter(_)) if rows.iter().any(continues) => true,
+            (saved, now) => saved == now,
+        }
+}
+
 impl Transfer {
     /// The rows to be written next, if any. Answered by [`Transfer::apply`] or [`Transfer::failed`].
     pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<Rows> {
@@ -482,12 +497,12 @@ impl Transfer {
         let rows = std::mem::take(&mut self.rows);
         let mut replaced: Vec<Replaced> = rows.iter().flat_map(|(_, row)| replica.replaced_by(row)).collect();
         if let Some(request) = &mut self.request {
-            // A large cell arrives in several slices. Its replaced values are saved once, as they were before the first
-            // slice.
-            replaced.retain(|replaced| request.replaced.as_ref() != Some(&replaced.key));
+            if let Some(saved) = &request.replaced {
+                replaced.retain(|replaced| !is_saved_in(saved, replaced, &rows));
+            }
             // Overwritten values may not have been saved, for lack of room.
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
-            request.replaced = deleted.map(|last| last.key.clone()).or(request.replaced.take());
+            request.replaced = deleted.cloned().or(request.replaced.take());
         }
         Some(Rows { rows, replaced })
     }

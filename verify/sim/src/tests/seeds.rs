@@ -4,12 +4,13 @@ use crate::run::run;
 use crate::swarm::{Wishes, draw};
 
 /// Seeds that failed once, each with the cause.
-const ONCE_FAILED: [(u64, &str); 12] = [
+const ONCE_FAILED: [(u64, &str); 13] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
     (1438, "a host that leaves while all is mended takes along what only it holds"),
     (1480, "a node that has just started counts one that has left among the owners"),
+    (1675, "a register lost two values in one session, and only the first was saved"),
     (
         2698,
         "an owner's disk was full; once it has room, its missing records aren't handed over before the others leave",
