@@ -1,6 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
-use crate::harness::{Ground, PATIENCE, eventually, eventually_within, so};
+use crate::harness::{Ground, PATIENCE, eventually, so};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
@@ -164,8 +164,7 @@ impl Daemon {
 
     /// Waits until it sees the member `name` in this state.
     pub(crate) async fn comes_to_see(&self, name: &str, state: MemberState) {
-        // Without a verifier, a member is down only after 30 s of silence.
-        eventually_within(2 * PATIENCE, &format!("{} sees {name} as {state}", self.name), async || {
+        eventually(&format!("{} sees {name} as {state}", self.name), async || {
             let seen = self.sees(name).await.map(|member| member.state);
             so(seen == Some(state), || format!("it sees {seen:?}"))
         })

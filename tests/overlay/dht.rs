@@ -1,6 +1,6 @@
 //! Records on real daemons: written through one, read through another, with members killed in between.
 
-use crate::harness::{Daemon, Ground, PATIENCE, agree, eventually, register, so};
+use crate::harness::{Daemon, Ground, agree, eventually, register, so};
 use crate::settings::is_long;
 use chinwag_api::client::file;
 use chinwag_api::{
@@ -152,8 +152,6 @@ async fn a_burst_of_requests_is_answered_in_full() {
     let ground = Ground::new();
     let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
-    // No request may be dropped. How long all of them take depends on the machine.
-    let timeout_ms = Some(PATIENCE.as_millis() as u64);
     let client = &daemons[0].client;
     for reads in [false, true] {
         let mut burst = tokio::task::JoinSet::new();
@@ -161,10 +159,10 @@ async fn a_burst_of_requests_is_answered_in_full() {
             let (client, key) = (client.clone(), format!("burst/{n}"));
             burst.spawn(async move {
                 if reads {
-                    client.dht_cell(&key, &DhtCellQuery { timeout_ms, ..DhtCellQuery::default() }).await.err()
+                    client.dht_cell(&key, &DhtCellQuery::default()).await.err()
                 } else {
                     let op = DhtOp::Set { value: "x".into() };
-                    client.dht_write(&DhtWrite { timeout_ms, ..DhtWrite::new(key, op) }).await.err()
+                    client.dht_write(&DhtWrite::new(key, op)).await.err()
                 }
             });
         }

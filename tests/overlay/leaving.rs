@@ -69,6 +69,8 @@ async fn a_stopped_daemon_stays_a_member() {
     let flags = "--listen 127.0.0.1:0";
     told.says(&format!("To start it again: chinwag -n beta up -d --data {} {flags}", data.display()));
     assert_eq!(beta.ended().await.code(), Some(0));
+    // Without a verifier, the verdict is not due before 30 s of silence.
+    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     alpha.comes_to_see("beta", MemberState::Down).await;
     assert!(alpha.told("member.left").is_empty());
     alpha.write(vec![set("k", "missed")]).await.unwrap();
