@@ -43,6 +43,8 @@ const WALL_EVERY: Duration = Duration::from_secs(1);
 
 /// What clients ask of the driver.
 pub(crate) enum Command {
+    /// Give the node its replicated state, and log these rows about damage in it.
+    Recover(Box<chinwag_gossip::Gossip>, Vec<Row>),
     /// Pass a request to the node, and send back its reply.
     Call(Ask, oneshot::Sender<Reply>),
     /// Pass an input without a reply to the node.
@@ -475,6 +477,11 @@ impl Driver {
     fn command(&mut self, command: Command) {
         let now = clock::now();
         match command {
+            Command::Recover(gossip, rows) => {
+                rows.into_iter().for_each(|row| self.observer.tell(clock::wall(), row, None));
+                self.node.recover(now, clock::wall(), *gossip);
+                self.drain();
+            }
             Command::Call(ask, reply) => {
                 self.turn.last_request += 1;
                 let request = RequestId(self.turn.last_request);
@@ -513,6 +520,10 @@ impl Driver {
     /// One `handle`, then drain: the law of every core.
     fn handle(&mut self, now: Moment, input: impl Into<Input>) {
         self.node.handle(now, input.into());
+        self.drain();
+    }
+
+    fn drain(&mut self) {
         while let Some(output) = self.node.poll_output() {
             self.output(output);
         }

@@ -19,7 +19,7 @@ use crate::nat::{Exposure, Mapper};
 use crate::network::{self, Clocks, Network, NetworkConfig, NetworkError};
 use crate::observe::{Observer, Row};
 use crate::records::{self, OverlayShelf, RecordStorage};
-use crate::storage::{self, Offer, OpenInvite, Opened, Storage};
+use crate::storage::{self, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
@@ -29,6 +29,7 @@ use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, Name, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::Verifier;
 use chinwag_dht::BlobHash;
+use chinwag_gossip::Gossip;
 use chinwag_node::{Input, Node, Reply};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -83,7 +84,8 @@ pub(crate) enum Unanswered {
 }
 
 impl Engine {
-    /// Opens the store, binds the listeners and starts the driver.
+    /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
+    /// its replicated state too, so no client sees it without.
     pub(crate) async fn start(
         home: &Home,
         config: &Config,
@@ -100,7 +102,7 @@ impl Engine {
         }
         let is_new = !home.store_path().exists();
         let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
-        let Opened { store, generation, state, members, notices, bad_rows } = opened;
+        let Opened { store, generation, members, notices, bad_rows } = opened;
         let held = records::open(&home.records_path())?;
 
         let mut observer = Observer::new(keypair.id(), name.clone(), listeners);
@@ -117,17 +119,11 @@ impl Engine {
             observer.tell(clock::wall(), row, None);
         }
         for bad in bad_rows.iter().chain(&held.bad_rows) {
-            let row = Row::new(Level::Error, "store.row_quarantined")
-                .with("table", bad.table)
-                .with("why", bad.why.as_str());
-            observer.tell(clock::wall(), row, None);
+            observer.tell(clock::wall(), quarantined(bad), None);
         }
 
-        let no_thread = |e: std::io::Error| {
-            Failure::new(Kind::Storage, "cannot start the storage thread").because(e.to_string())
-        };
         let (report, stored) = mpsc::unbounded_channel();
-        let (storage, writer) = Storage::start(store, report).map_err(no_thread)?;
+        let (storage, jobs) = Storage::new(report);
         let (report, records_stored) = mpsc::unbounded_channel();
         let (records, record_threads) = RecordStorage::start(held.store, report).map_err(no_thread)?;
         let grant = papers.as_ref().map(|papers| papers.grant.clone());
@@ -156,7 +152,8 @@ impl Engine {
             None => None,
         };
 
-        let node = {
+        let (node, build) = {
+            let state = chinwag_gossip::Recovered::default();
             let recovered = chinwag_node::Recovered { state, members, notices, records: held.records };
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
@@ -206,13 +203,35 @@ impl Engine {
             records,
             commands,
             stopped,
-            threads: Mutex::new(std::iter::once(writer).chain(record_threads).collect()),
+            threads: Mutex::new(record_threads.into_iter().collect()),
             open_door,
         };
         if let Some((peer, addresses)) = seed {
             engine.seed(peer, addresses);
         }
+        if let Err(failure) = engine.recover(store, jobs, build).await {
+            engine.end(Ending::Stop).await;
+            return Err(failure);
+        }
         Ok(engine)
+    }
+
+    /// Reads the replicated state, passes it to the running node, and starts the writer thread.
+    async fn recover(
+        &self,
+        mut store: Store,
+        jobs: Jobs,
+        build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
+    ) -> Result<(), Failure> {
+        let load = move || store.load().map(|(state, bad_rows)| (store, Box::new(build(state)), bad_rows));
+        let (store, gossip, bad_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
+            Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
+        })??;
+        lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
+        let rows = bad_rows.iter().map(quarantined).collect();
+        // A driver that has stopped meanwhile reports that itself.
+        let _ = self.commands.send(Command::Recover(gossip, rows)).await;
+        Ok(())
     }
 
     /// Passes a request to the node, and waits for its reply.
@@ -387,6 +406,14 @@ impl Engine {
     }
 }
 
+fn no_thread(error: std::io::Error) -> Failure {
+    Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
+}
+
+fn quarantined(bad: &BadRow) -> Row {
+    Row::new(Level::Error, "store.row_quarantined").with("table", bad.table).with("why", bad.why.as_str())
+}
+
 fn check_grant(papers: &Papers, id: NodeId) -> Result<(), Failure> {
     papers.grant.verify(papers.overlay(), id).map(|_| ()).map_err(|e| {
         let failure = Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", papers.name));
@@ -404,7 +431,7 @@ fn node(
     generation: Generation,
     recovered: chinwag_node::Recovered,
     verifier: Verifier,
-) -> Node {
+) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
     let mut membership = chinwag_membership::Config::new(grant.overlay());
     membership.profile = match config.profile {
         ProfileName::Fast => chinwag_membership::Profile::Fast,
@@ -419,7 +446,7 @@ fn node(
         addresses: Vec::new(),
         tags: config.tags.clone(),
     };
-    Node::new(
+    Node::without_state(
         chinwag_node::Config {
             membership,
             gossip: chinwag_gossip::Config {

@@ -4,10 +4,10 @@ use crate::event::{Event, FrameFault};
 use crate::io::{Config, Identity, Input, Output, Recovered, Reply};
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::{BAD_FRAMES_MAX, WAITS_MAX};
-use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId};
+use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Rights, WallTime};
 use chinwag_crdt::{Dot, Signer, Verifier};
 use chinwag_dht::Dht;
-use chinwag_gossip::Gossip;
+use chinwag_gossip::{Gossip, Message};
 use chinwag_membership::{Member, Membership, State};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +28,19 @@ pub struct Node {
     bad_frames: BTreeMap<NodeId, u32>,
     overlay: OverlayId,
     verifier: Verifier,
+    /// Until [`Node::recover`]: the connected peers. `gossip` is empty so long, and must not meet them.
+    waiting: Option<BTreeMap<NodeId, WaitingPeer>>,
 }
+
+/// A peer that connected before the replicated state was recovered.
+struct WaitingPeer {
+    rights: Rights,
+    /// Its opening of an exchange. Its other messages are dropped: the exchange makes up for them.
+    compare: Option<Message>,
+}
+
+/// With equal seeds, two cores would draw the same jitter.
+const GOSSIP_SEED: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Debug)]
 struct Await {
@@ -53,8 +65,7 @@ impl Node {
                 replica,
                 signer.clone(),
                 recovered.state,
-                // With equal seeds, two cores would draw the same jitter.
-                seed ^ 0x9e37_79b9_7f4a_7c15,
+                seed ^ GOSSIP_SEED,
                 now,
             ),
             dht: Dht::new(config.dht, replica, signer, recovered.records, seed.rotate_left(32), now),
@@ -65,10 +76,42 @@ impl Node {
             bad_frames: BTreeMap::new(),
             overlay,
             verifier: config.verifier,
+            waiting: None,
         };
         node.pass_members(now);
         node.drain(now);
         node
+    }
+
+    /// A node that takes part in membership and DHT while its replicated state is still being read; `recovered.state` is empty.
+    /// The returned function builds the argument of [`Node::recover`] from that state, on any thread. Until then the node
+    /// must not be given reads or writes of keys.
+    pub fn without_state(
+        config: Config,
+        me: Identity,
+        recovered: Recovered,
+        seed: u64,
+        now: Moment,
+    ) -> (Self, impl FnOnce(chinwag_gossip::Recovered) -> Gossip) {
+        let (settings, signer) = (config.gossip.clone(), Signer::new(me.keypair.clone(), me.grant.overlay()));
+        let node = Node { waiting: Some(BTreeMap::new()), ..Node::new(config, me, recovered, seed, now) };
+        let replica = node.gossip.replica().me();
+        (node, move |state| Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED, now))
+    }
+
+    /// Starts replication in a node from [`Node::without_state`]. Drain the outputs afterwards.
+    pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
+        let Some(waiting) = self.waiting.take() else { return };
+        self.gossip = gossip;
+        self.pass_members(now);
+        self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
+        for (peer, WaitingPeer { rights, compare }) in waiting {
+            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, rights });
+            if let Some(message) = compare {
+                self.gossip.handle(now, chinwag_gossip::Input::Message { from: peer, message });
+            }
+        }
+        self.drain(now);
     }
 }
 
@@ -93,7 +136,11 @@ impl Core for Node {
             Input::Connected { peer, rights } => {
                 self.bad_frames.remove(&peer);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
-                self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, rights: rights.clone() });
+                if let Some(waiting) = &mut self.waiting {
+                    waiting.insert(peer, WaitingPeer { rights: rights.clone(), compare: None });
+                } else {
+                    self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, rights: rights.clone() });
+                }
                 // It may stem from an earlier connection.
                 if let Some(rtt) = self.membership.round_trip(&peer) {
                     self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
@@ -103,6 +150,9 @@ impl Core for Node {
             Input::Disconnected { peer, reason } => {
                 self.bad_frames.remove(&peer);
                 self.membership.handle(now, chinwag_membership::Input::Disconnected { peer, reason });
+                if let Some(waiting) = &mut self.waiting {
+                    waiting.remove(&peer);
+                }
                 self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
                 self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
             }
@@ -170,7 +220,11 @@ impl Node {
             }
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::Heard { peer: from });
-                self.gossip.handle(now, chinwag_gossip::Input::Message { from, message });
+                match self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
+                    Some(peer) if matches!(message, Message::Compare { .. }) => peer.compare = Some(message),
+                    Some(_) => {}
+                    None => self.gossip.handle(now, chinwag_gossip::Input::Message { from, message }),
+                }
             }
             Ok(Frame::Dht(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::Heard { peer: from });

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod records;
+mod recovery;
 
 const LATENCY: Duration = Duration::from_millis(5);
 
@@ -58,6 +59,15 @@ impl World {
     }
 
     fn join_as(&mut self, n: u8, rights: Rights, recovered: Recovered) -> NodeId {
+        self.join_with(n, rights, |config, me, now| Node::new(config, me, recovered, u64::from(n), now))
+    }
+
+    fn join_with(
+        &mut self,
+        n: u8,
+        rights: Rights,
+        node: impl FnOnce(Config, Identity, Moment) -> Node,
+    ) -> NodeId {
         let keypair = Keypair::from_secret([n; 32]);
         let id = keypair.id();
         let overlay = OverlayId::of_root(&self.root.id());
@@ -78,7 +88,7 @@ impl World {
         };
         self.rights.insert(id, rights);
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
-        self.start(host, Node::new(config, me, recovered, u64::from(n), self.now()));
+        self.start(host, node(config, me, self.now()));
         self.give(id, Input::Wall(WallTime::from_unix_ms(1_800_000_000_000)));
         id
     }

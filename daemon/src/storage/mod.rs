@@ -44,7 +44,7 @@ pub(crate) use examine::{Examined, Snapshot, examine};
 pub(crate) use invites::{Offer, OpenInvite, Redeemed, Shown};
 pub(crate) use journal::path_of as journal_path;
 pub(crate) use meter::Meter;
-pub(crate) use writer::{Storage, Stored};
+pub(crate) use writer::{Jobs, Storage, Stored};
 
 use chinwag_api::Failure;
 use chinwag_base::{Generation, Notice, ReplicaId, WallTime};
@@ -77,18 +77,16 @@ const GENERATION_SUM: &str = "generation sum";
 const FORMAT: u64 = 5;
 /// The oldest version that is brought up to it.
 const FORMAT_OLDEST: u64 = 1;
-/// redb's own choice: everything is read once, at the start.
-const CACHE_BYTES: Option<usize> = None;
+/// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
+const CACHE_BYTES: Option<usize> = Some(32 * 1024 * 1024);
 
-/// An open store and what was in it.
+/// An open store and what was in it, except for the replicated state: see [`Store::load`].
 #[derive(Debug)]
 pub(crate) struct Opened {
-    /// The database, to be handed to [`Storage::start`].
+    /// The database, to be handed to [`Jobs::start`].
     pub(crate) store: Store,
     /// The generation opened for this process, durable already.
     pub(crate) generation: Generation,
-    /// The replicated state.
-    pub(crate) state: Recovered,
     /// The address book.
     pub(crate) members: Vec<Record>,
     /// The notices of the roll.
@@ -125,7 +123,6 @@ pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, F
     let mut opened = Opened {
         store: Store { db, journal, path: path.to_owned() },
         generation: Generation::default(),
-        state: Recovered::default(),
         members: Vec::new(),
         notices: Vec::new(),
         bad_rows: Vec::new(),
@@ -144,7 +141,8 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
         let journal = journal::Content::read(path, &db.begin_read()?)?;
         // What it would become, and then not: this is a look.
         let txn = db.begin_write()?;
-        let state = state_of(&txn, &journal, &mut Vec::new())?;
+        migrate(&txn, &mut Vec::new())?;
+        let state = state::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
         let mut replica = Replica::new(ReplicaId::ZERO);
         replica.recover_checkpoint(state.checkpoint);
@@ -155,17 +153,13 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     })
 }
 
-/// The state in a store of this format or an older one.
-fn state_of(
-    txn: &WriteTransaction,
-    journal: &journal::Content,
-    bad_rows: &mut Vec<BadRow>,
-) -> Result<Recovered, ReadError> {
+/// Converts the tables of an older format.
+fn migrate(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<(), redb::Error> {
     let format = txn.open_table(META)?.get("format")?.map(|v| v.value());
     if format == Some(FORMAT_OLDEST) {
         state::migrate_from_1(txn, bad_rows)?;
     }
-    state::read(txn, journal, bad_rows)
+    Ok(())
 }
 
 /// The last generation opened; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep
@@ -181,13 +175,38 @@ fn sum_of(generation: Generation) -> u64 {
     crc32fast::hash(&generation.get().to_le_bytes()).into()
 }
 
+impl Store {
+    /// Reads the replicated state, about a million keys a second, and moves its bad rows to the quarantine. It must precede
+    /// the first commit.
+    ///
+    /// # Errors
+    /// If the store cannot be read or written, or is corrupt.
+    pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<BadRow>), Failure> {
+        guarded(&self.path, || {
+            let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
+            txn.set_quick_repair(true);
+            let state = state::read(&txn, self.journal.content(), &mut bad_rows)?;
+            if bad_rows.is_empty() {
+                txn.abort()?;
+            } else if self.journal.content().bad().is_empty() {
+                txn.commit()?;
+            } else {
+                self.journal.drain(txn, 0)?;
+            }
+            Ok((state, bad_rows))
+        })
+    }
+}
+
 impl Opened {
-    /// One transaction: the new generation, and every bad row moved to the quarantine.
+    /// One transaction: the new generation, and every bad row about members moved to the quarantine.
     fn begin(&mut self, now: WallTime, entropy: u32) -> Result<(), ReadError> {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
         let journal = &mut self.store.journal;
-        self.state = state_of(&txn, journal.content(), &mut self.bad_rows)?;
+        migrate(&txn, &mut self.bad_rows)?;
+        // A store without a readable clock is refused before anything is written.
+        state::read_head(&txn.open_table(CHECKPOINT)?)?;
         {
             let mut meta = txn.open_table(META)?;
             meta.insert("format", FORMAT)?;
@@ -218,9 +237,11 @@ impl Opened {
                 }
             }
             txn.open_table(INVITES)?;
+            txn.open_table(ROWS)?;
+            txn.open_table(CELLS)?;
         }
         // Intact rows stay in the journal, so that a start on a full disk needs no room for them.
-        if journal.content().rows().is_empty() || !journal.content().bad().is_empty() {
+        if journal.content().rows().is_empty() {
             journal.drain(txn, 0)?;
         } else {
             txn.commit()?;

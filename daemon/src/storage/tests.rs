@@ -25,8 +25,23 @@ pub(super) fn place() -> (tempfile::TempDir, PathBuf) {
 
 pub(super) fn start(store: Store) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<Stored>) {
     let (report, stored) = mpsc::unbounded_channel();
-    let (storage, thread) = Storage::start(store, report).unwrap();
-    (storage, thread, stored)
+    let (storage, jobs) = Storage::new(report);
+    (storage, jobs.start(store).unwrap(), stored)
+}
+
+/// A store after both steps of a start.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub(super) store: Store,
+    generation: Generation,
+    pub(super) state: Recovered,
+    pub(super) bad_rows: Vec<BadRow>,
+}
+
+pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, Failure> {
+    let Opened { mut store, generation, bad_rows, .. } = super::open(path, now, entropy)?;
+    let (state, more) = store.load()?;
+    Ok(Loaded { store, generation, state, bad_rows: [bad_rows, more].concat() })
 }
 
 /// A store on a disk that fails when it is told to.
@@ -59,7 +74,7 @@ pub(super) fn rows(entries: &[Arc<Entry>]) -> Vec<LogRow> {
 }
 
 /// The entries in a log.
-pub(super) fn logged(opened: &Opened) -> Vec<Arc<Entry>> {
+pub(super) fn logged(opened: &Loaded) -> Vec<Arc<Entry>> {
     let entries = |row: &(u64, LogRow)| match &row.1 {
         LogRow::Write(entry) => vec![entry.clone()],
         LogRow::Bundle(bundle) => bundle.entries().to_vec(),

@@ -140,30 +140,32 @@ impl Job {
     }
 }
 
-impl Storage {
-    /// Starts the writer thread on `store`; it reports to `stored`.
+/// The jobs of a [`Storage`], which wait until its store is loaded.
+pub(crate) struct Jobs {
+    queue: Receiver<Job>,
+    stored: mpsc::UnboundedSender<Stored>,
+    storage: Storage,
+}
+
+impl Jobs {
+    /// Starts the writer thread on `store`.
     ///
     /// # Errors
     /// If the system refuses a thread.
-    pub(crate) fn start(
-        store: Store,
-        stored: mpsc::UnboundedSender<Stored>,
-    ) -> std::io::Result<(Self, JoinHandle<()>)> {
-        let (jobs, queue) = channel();
-        let book: Arc<Mutex<Book>> = Arc::default();
-        let (pages, lease) = (Book::default(), Arc::new(()));
-        let (meter, progress) = (Meter::default(), Progress::default());
-        let writer = Writer {
-            store,
-            stored,
-            book: book.clone(),
-            pages,
-            lease,
-            meter: meter.clone(),
-            progress: progress.clone(),
-        };
-        let thread = std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))?;
-        Ok((Storage { jobs, book, meter, progress }, thread))
+    pub(crate) fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
+        let Jobs { queue, stored, storage: Storage { book, meter, progress, .. } } = self;
+        let (pages, lease) = Default::default();
+        let writer = Writer { store, stored, book, pages, lease, meter, progress };
+        std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
+    }
+}
+
+impl Storage {
+    /// A handle on a writer thread that is yet to start, and that will report to `stored`.
+    pub(crate) fn new(stored: mpsc::UnboundedSender<Stored>) -> (Self, Jobs) {
+        let ((jobs, queue), (book, meter, progress)) = (channel(), Default::default());
+        let storage = Storage { jobs, book, meter, progress };
+        (storage.clone(), Jobs { queue, stored, storage })
     }
 
     /// How the writer thread gets on.

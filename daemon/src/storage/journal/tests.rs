@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::storage::faulty::{Faults, alter};
-use crate::storage::tests::{NOW, commit, entries, faulty_store, logged, place, rich, rows, start};
-use crate::storage::{FORMAT, Stored, examine, live_keys, open};
+use crate::storage::tests::{NOW, commit, entries, faulty_store, logged, open, place, rich, rows, start};
+use crate::storage::{FORMAT, Stored, examine, live_keys};
 use chinwag_gossip::BatchId;
 use proptest::prelude::*;
 use redb::ReadableTable as _;
@@ -115,6 +115,8 @@ fn a_damaged_block_is_reported_once_and_quarantined() {
     append_and_crash(&path, 1, &rows(&entries(3)));
     damage(&path, 1);
     assert_eq!(examine(&path).unwrap().unwrap().bad, ["position 2 of the log: the checksum is wrong"]);
+    // A process may end before it has loaded the state.
+    drop(crate::storage::open(&path, NOW, 2).unwrap());
     for reported in [1, 0] {
         let opened = open(&path, NOW, 2).unwrap();
         assert_eq!((opened.bad_rows.len(), logged(&opened).len()), (reported, 2));

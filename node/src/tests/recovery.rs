@@ -1,0 +1,51 @@
+//! A node that is a member before its replicated state is read.
+
+use super::*;
+use chinwag_base::ReplicaId;
+use chinwag_crdt::Replica;
+use chinwag_gossip::Event::ExchangeAbandoned;
+
+#[test]
+fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
+    for has_writes in [false, true] {
+        let mut world = World::new();
+        let (a, gone, mut build) = (world.join(1), world.join(3), None);
+        let b = world.join_with(2, Rights::Member, |config, me, now| {
+            let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
+            build = Some(builder);
+            node
+        });
+        world.connect(a, b);
+        world.connect(gone, b);
+        world.run(4 * LATENCY);
+        assert_eq!(world.node(a).membership().member(world.now(), &b).unwrap().state, State::Alive);
+
+        let (wall, mut state) = (world.node(a).gossip().wall(), chinwag_gossip::Recovered::default());
+        if has_writes {
+            let mut earlier = Replica::new(ReplicaId { node: b, generation: Generation::new(1) });
+            earlier.stage_local(&[set("stored", "v")], wall).unwrap();
+            state.rows.push((1, Row::Write(earlier.staged()[0].clone())));
+            world.write(a, 1, set("meanwhile", "v"), Wait::All);
+        }
+        world.run(Duration::from_secs(3));
+        assert_eq!(world.node(b).gossip().replica().position(), 0, "a row would overwrite one on the disk");
+        assert!(world.replies.is_empty());
+
+        world.hosts.stop(world.hosts.host_of(&gone).unwrap());
+        world.disconnect(gone, b);
+        let (now, host) = (world.now(), world.hosts.host_of(&b).unwrap());
+        world.hosts.core_mut(host).unwrap().recover(now, wall, build.unwrap()(state));
+        assert_eq!(world.node(b).gossip().peers().map(|view| view.peer).collect::<Vec<_>>(), [a]);
+        world.give(b, Input::Tick);
+        world.run(Duration::from_millis(500));
+        for id in [a, b] {
+            assert_eq!(world.node(id).gossip().replica().len(), 2 * usize::from(has_writes));
+        }
+        assert_eq!(world.replies.len(), usize::from(has_writes));
+
+        world.run(Duration::from_secs(15));
+        let is_abandoned =
+            |event: &Event| matches!(event, Event::Gossip(ExchangeAbandoned { peer, .. }) if *peer == b);
+        assert!(!world.events.iter().any(|(id, event)| *id == a && is_abandoned(event)));
+    }
+}
