@@ -7,7 +7,7 @@
 use crate::index::Index;
 use crate::store::CellStore;
 use crate::{Dot, Part, Replica};
-use chinwag_base::{Digest, Key};
+use chinwag_base::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Faults listed individually; further ones are only counted.
@@ -116,7 +116,7 @@ impl Audit {
 
     /// Compares cells and markers with what is derived from them.
     pub(crate) fn compare_sums(&mut self, cells: &CellStore) {
-        let mut index = Index::default();
+        let mut sums = Vec::with_capacity(cells.len());
         let mut all = cells.doomed().recount();
         for (key, cell) in cells.range(..) {
             let sum = cell.digest(key);
@@ -124,13 +124,12 @@ impl Audit {
                 self.fault(Fault::Cell { key: key.clone() });
             }
             all += sum;
-            index.exchange(key, Digest::EMPTY, sum);
+            sums.push(sum);
         }
-        index.settle();
         if all != cells.digest() {
             self.fault(Fault::State);
         }
-        if index.sketch() != cells.index().sketch() {
+        if Index::default().sketch(sums.into_iter()) != cells.sketch() {
             self.fault(Fault::Sketch);
         }
     }

@@ -1,8 +1,8 @@
 //! An index of the cells by content, so that two replicas find their differing cells without listing the equal ones.
 //!
 //! A cell's id is eight bytes of its digest, which covers its key and all live content. Two sets of ids are compared
-//! with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The sketch is updated with
-//! each change.
+//! with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The sketch is built when it
+//! is first needed or the state is large, and from then on updated with each change.
 //!
 //! Two cells with equal ids are treated as equal. That happens by chance once in 2^64, and then the state digests
 //! reveal it.
@@ -11,6 +11,7 @@ use crate::sketch::Sketch;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, RENAMED_CELLS_MAX};
 use chinwag_base::{Digest, Key};
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 
 /// The id of a cell with its current content.
 pub type CellId = u64;
@@ -19,9 +20,9 @@ pub type CellId = u64;
 /// as well write.
 const SKETCH_KEY: [u8; 16] = *b"chinwag cell ids";
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
-    sketch: Sketch,
+    sketch: OnceLock<Sketch>,
     /// Recent former ids with their keys: a peer that received an old id gets the current cell. Oldest first.
     renamed: VecDeque<(CellId, Key)>,
     /// The last change, not yet in the sketch: a large set often changes many times in one commit.
@@ -33,13 +34,6 @@ pub(crate) struct Index {
 /// Number of ids from which the sketch is updated without waiting for [`Index::settle`].
 const CHANGED_MAX: usize = 2_048;
 
-impl Default for Index {
-    fn default() -> Self {
-        let sketch = Sketch::new(SKETCH_KEY, CELL_SYMBOLS_MAX);
-        Index { sketch, renamed: VecDeque::new(), pending: None, changed: Vec::new() }
-    }
-}
-
 /// The id of a cell with this digest; `None` if nothing is live in it.
 pub(crate) fn id_of(sum: Digest) -> Option<CellId> {
     let bytes = sum.to_bytes();
@@ -50,6 +44,9 @@ pub(crate) fn id_of(sum: Digest) -> Option<CellId> {
 impl Index {
     /// Records the new digest of a key's cell. The sketch is valid after [`Index::settle`].
     pub(crate) fn exchange(&mut self, key: &Key, before: Digest, after: Digest) {
+        if self.sketch.get().is_none() {
+            return;
+        }
         match &mut self.pending {
             Some((same, _, last)) if same == key => *last = after,
             _ if before == after => {}
@@ -66,7 +63,13 @@ impl Index {
         if let Some((key, before, after)) = self.pending.take() {
             self.take_up(key, before, after);
         }
-        self.sketch.update(std::mem::take(&mut self.changed));
+        self.update();
+    }
+
+    fn update(&mut self) {
+        if let Some(sketch) = self.sketch.get_mut() {
+            sketch.update(std::mem::take(&mut self.changed));
+        }
     }
 
     fn take_up(&mut self, key: Key, before: Digest, after: Digest) {
@@ -76,7 +79,7 @@ impl Index {
         self.changed.extend(id_of(before).map(|id| (id, -1)));
         self.changed.extend(id_of(after).map(|id| (id, 1)));
         if self.changed.len() >= CHANGED_MAX {
-            self.sketch.update(std::mem::take(&mut self.changed));
+            self.update();
         }
         if let Some(id) = id_of(before) {
             if self.renamed.len() >= RENAMED_CELLS_MAX {
@@ -86,14 +89,24 @@ impl Index {
         }
     }
 
-    /// Adds the ids of another index, none of which has been sent to a peer.
-    pub(crate) fn append(&mut self, other: &Index) {
-        self.sketch.append(&other.sketch);
+    /// Adds the ids of another index, none of which has been sent to a peer. Both must have built their sketch, unless this
+    /// one has no ids.
+    pub(crate) fn append(&mut self, other: Index) {
+        match (self.sketch.get_mut(), other.sketch.get()) {
+            (Some(ours), Some(theirs)) => ours.append(theirs),
+            _ => self.sketch = other.sketch,
+        }
     }
 
-    pub(crate) fn sketch(&self) -> &Sketch {
+    /// The sketch. The first call builds it from the digests of all cells.
+    pub(crate) fn sketch(&self, sums: impl Iterator<Item = Digest>) -> &Sketch {
         debug_assert!(self.pending.is_none() && self.changed.is_empty(), "every change has been taken up");
-        &self.sketch
+        self.sketch.get_or_init(|| {
+            let mut sketch = Sketch::new(SKETCH_KEY, CELL_SYMBOLS_MAX);
+            let ids: Vec<_> = sums.filter_map(id_of).map(|id| (id, 1)).collect();
+            ids.chunks(CHANGED_MAX).for_each(|ids| sketch.update(ids.to_vec()));
+            sketch
+        })
     }
 
     /// Recent former ids with their keys, oldest first.

@@ -15,13 +15,16 @@ use crate::doomed::Doomed;
 use crate::index::Index;
 use crate::lease::Terms;
 use crate::mark::Writers;
-use crate::{Cell, Dot, Hlc, Part, Run};
+use crate::{Cell, Dot, Hlc, Part, Run, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
 use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
+
+/// Cells up to which the sketch is built on demand, within a millisecond.
+const UNSKETCHED_CELLS_MAX: usize = 2_048;
 
 /// The cells of a replica.
 #[derive(Debug, Default)]
@@ -105,7 +108,7 @@ impl Sums {
         self.fields += fields;
         self.floors.extend(floors);
         self.terms.append(terms);
-        self.index.append(&index);
+        self.index.append(index);
         self.writers.append(writers);
     }
 }
@@ -179,6 +182,10 @@ impl CellStore {
         &self.sums.index
     }
 
+    pub(crate) fn sketch(&self) -> &Sketch {
+        self.sums.index.sketch(self.cells.values().map(|cell| cell.sum))
+    }
+
     pub(crate) fn doomed(&self) -> &Doomed {
         &self.doomed
     }
@@ -238,6 +245,9 @@ impl CellStore {
     /// Updates the index after changes.
     pub(crate) fn settle(&mut self) {
         self.sums.index.settle();
+        if self.cells.len() > UNSKETCHED_CELLS_MAX {
+            self.sketch();
+        }
     }
 
     /// Notes that a dot was removed from a key before it arrived.
@@ -293,6 +303,7 @@ impl CellStore {
         self.live = if self.sums.fields == 0 { live } else { self.live_roots() };
         doomed.iter().for_each(|(dot, key)| self.doomed.insert(*dot, key));
         self.damaged = damaged;
+        self.settle();
         newest
     }
 
@@ -338,7 +349,11 @@ impl Stock {
     }
 
     /// Appends the cells of another stock.
-    pub fn append(&mut self, further: Stock) {
+    pub fn append(&mut self, mut further: Stock) {
+        for Stock { runs, sums, .. } in [&mut *self, &mut further] {
+            sums.index.settle();
+            sums.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));
+        }
         self.runs.extend(further.runs);
         self.sums.append(further.sums);
         self.newest = self.newest.max(further.newest);
@@ -393,6 +408,7 @@ mod tests {
         }
         let mut store = CellStore::default();
         store.load(world.replicas[0].checkpoint().cells.into(), &[], BTreeSet::new());
+        store.sketch();
         spoil(&mut store);
         let mut audit = Audit::default();
         audit.compare_sums(&store);

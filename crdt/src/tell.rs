@@ -111,7 +111,7 @@ impl Replica {
 
     /// The sketch of the ids of all live cells.
     pub fn sketch(&self) -> &Sketch {
-        self.store().index().sketch()
+        self.store().sketch()
     }
 
     /// The keys of the cells that have or recently had these ids, and whether every id was found. Scans all cells.

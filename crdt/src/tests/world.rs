@@ -95,7 +95,11 @@ impl Brings {
 impl World {
     pub(crate) fn new(count: u8) -> Self {
         World {
-            replicas: (1..=count).map(|n| Replica::new(replica_id(n))).collect(),
+            // With a sketch from the start, so that each audit checks its updates.
+            replicas: (1..=count)
+                .map(|n| Replica::new(replica_id(n)))
+                .inspect(|replica| _ = replica.sketch())
+                .collect(),
             entries: Vec::new(),
             facts: BTreeMap::new(),
             ahead_ms: vec![0; usize::from(count)],
