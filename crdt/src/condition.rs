@@ -6,7 +6,6 @@
 //! The check is *local*: it uses this replica's state. Two disconnected replicas may both find the condition true, and
 //! both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a minority couldn't write.
 
-use crate::account::Item;
 use crate::map::Place;
 use crate::{Cell, Kind, OpError, Read};
 use chinwag_base::{Digest, Key, Value};
@@ -105,36 +104,6 @@ impl fmt::Display for Found {
             Found::Conflict => f.write_str("it was written concurrently as several types"),
         }
     }
-}
-
-impl Cell {
-    /// Identifies the cell's current content: a digest of its live dots, and of a counter's runs and total. `None` if
-    /// nothing is live. Equal content has equal versions on all replicas, and every change changes the version.
-    pub fn version(&self) -> Option<Digest> {
-        let mut version = Digest::EMPTY;
-        for kind in self.kinds() {
-            // A sum, so that a set of ten thousand elements needs no sorting.
-            let dots: &mut dyn Iterator<Item = crate::Dot> = match kind {
-                Kind::Register => &mut self.register.dots(),
-                Kind::Set => &mut self.set().into_iter().flat_map(|set| set.dots()),
-                Kind::Flag => &mut self.flag_dots(),
-                Kind::Map => continue,
-                Kind::Counter => {
-                    version += self.counter().map_or(Digest::EMPTY, counter_version);
-                    continue;
-                }
-            };
-            version = dots.fold(version, |sum, dot| sum + Item::new("chinwag version").dot(dot).digest());
-        }
-        self.is_live().then_some(version)
-    }
-}
-
-fn counter_version(counter: &crate::counter::Counter) -> Digest {
-    let total = Item::new("chinwag version of a counter").bytes(&counter.total().to_le_bytes());
-    let runs =
-        counter.floors().into_iter().fold(total, |item, (replica, run)| item.replica(replica).run(run));
-    runs.digest()
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@
 //!
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
-use crate::account::Item;
 use crate::lease::some;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
@@ -20,7 +19,7 @@ use chinwag_base::{Digest, Key};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::iter::Peekable;
-use std::ops::Bound;
+use std::ops::{Add as _, Bound};
 
 /// Reading.
 impl Replica {
@@ -74,9 +73,12 @@ impl Replica {
     /// Identifies the visible content of a key by a digest; `None` if there is none. Equal content has equal versions
     /// on all replicas, and every change changes the version.
     pub fn version(&self, key: &Key) -> Option<Digest> {
-        let terms = self.store().terms();
-        let beneath = self.store().beneath(key).map(|(key, cell)| (key, terms.shown(key, cell)));
-        version(key, &self.store().shown(key), beneath)
+        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
+        let version = |(key, cell)| match self.store().terms().shown(key, cell) {
+            Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
+            Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
+        };
+        cells.filter_map(version).reduce(Digest::add)
     }
 
     /// The keys with visible content, sorted, without fields.
@@ -123,19 +125,6 @@ impl Replica {
     }
 }
 
-fn version<'a>(
-    key: &Key,
-    own: &Cell,
-    beneath: impl Iterator<Item = (&'a Key, Cow<'a, Cell>)>,
-) -> Option<Digest> {
-    let fields = beneath.filter_map(|(field, cell)| Some((field, cell.version()?)));
-    let fields = fields.map(|(field, version)| {
-        let name = &field.as_str()[key.as_str().len()..];
-        Item::new("chinwag version of a field").bytes(name.as_bytes()).bytes(&version.to_bytes()).digest()
-    });
-    own.version().into_iter().chain(fields).reduce(|sum, version| sum + version)
-}
-
 /// The content of a key including everything staged, as readers will see it.
 pub(crate) struct Place {
     pub(crate) cell: Cell,
@@ -149,8 +138,9 @@ impl Place {
     }
 
     pub(crate) fn version(&self, key: &Key) -> Option<Digest> {
-        let beneath = self.beneath.iter().map(|(key, cell)| (key, Cow::Borrowed(cell)));
-        version(key, &self.cell, beneath)
+        let cells =
+            std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));
+        cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
     }
 
     pub(crate) fn found(&self) -> Found {

@@ -119,11 +119,11 @@ fn digests_and_messages_are_unchanged() {
     assert!(doomed.iter().sum::<usize>() > 10, "{doomed:?}");
     assert_eq!(
         before,
-        ["bd729f68a522f5dd", "ff7e47602445728a", "ab5dc26d542fb343", "810660a41340e2d1", "3f0a866734212b9c"]
+        ["4ef87344b42f7dbd", "404fa870f801282b", "439bef1e6c3539da", "f7ffcb16ceca3e50", "7754786ee2697bc3"]
     );
     assert_eq!(
         after,
-        ["4618de1ebb0ce527", "55b4df18d6f322bc", "db621941c6da440c", "954b0a43cbbd8268", "7a743236da98ad1e"]
+        ["2435aa23f6288022", "8eaebe224d1e9297", "b10fc0b3660e8611", "785b6bb416ab2400", "dffb92ce0a4fec4b"]
     );
     assert_eq!(entries, "d9badecfa053aeaf8f3f6d36f9d7cbc5");
     assert_eq!(told, "d6eef4a7ed738e6d515f40719dc173b7");
