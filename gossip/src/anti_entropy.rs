@@ -71,6 +71,10 @@ impl AntiEntropy {
             pull.plan(cx, state, pending, queued);
             transfer.plan(cx, state, |cx| pull.beyond_logs(cx, state, pending));
         }
+        if pull.is_catching_up() {
+            // All clocks differ from ours so long, and further exchanges would find the same entries.
+            exchanges.postpone(cx);
+        }
         exchanges.finish_served(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
     }
 }

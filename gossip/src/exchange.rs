@@ -48,19 +48,21 @@ pub(crate) struct Exchanges {
     next_round: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
+    /// Until then they wait for the entries that are being fetched.
+    postponed_until: Moment,
 }
 
 impl Exchanges {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let next_round = cx.now() + cx.jittered(cx.config().round);
         let (open, planned, past) = Default::default();
-        Exchanges { open, planned, past, next_round, spaced_until: cx.now() }
+        Exchanges { open, planned, past, next_round, spaced_until: cx.now(), postponed_until: cx.now() }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
         let ends = self.open.values().map(|exchange| exchange.heard + cx.config().exchange_timeout);
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
-        let starts = free.map(|(_, at)| (*at).max(self.spaced_until));
+        let starts = free.map(|(_, at)| self.start_of(*at, cx));
         ends.chain(starts).fold(self.next_round, Moment::min)
     }
 
@@ -85,13 +87,23 @@ impl Exchanges {
 
     /// The most overdue additional exchange, if the spacing allows one.
     pub(crate) fn next_planned(&mut self, cx: &Context) -> Option<NodeId> {
-        if self.spaced_until > cx.now() {
-            return None;
-        }
-        let due = self.planned.iter().filter(|(id, at)| **at <= cx.now() && !self.open.contains_key(id));
+        let due = self
+            .planned
+            .iter()
+            .filter(|(id, at)| self.start_of(**at, cx) <= cx.now() && !self.open.contains_key(id));
         let (_, peer) = due.map(|(id, at)| (*at, *id)).min()?;
         self.spaced_until = cx.now() + cx.config().exchange_spacing;
         Some(peer)
+    }
+
+    /// When an exchange that is planned for `at` may start.
+    fn start_of(&self, at: Moment, cx: &Context) -> Moment {
+        self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
+    }
+
+    /// Delays the additional exchanges, each by a round at most: a peer may promise much and deliver little.
+    pub(crate) fn postpone(&mut self, cx: &Context) {
+        self.postponed_until = cx.now() + cx.config().difference_patience;
     }
 
     /// Plans an exchange at `at` or earlier.

@@ -107,6 +107,14 @@ impl Pull {
         !self.open.is_empty()
     }
 
+    /// Whether a full chunk is on its way, and not overdue: more is probably missing.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let mut chunks = self.open.values().flat_map(BTreeMap::values);
+        chunks.any(|chunk| {
+            chunk.state != ChunkState::Late && chunk.spans.dots() == Some(CHUNK_ENTRIES_MAX as u64)
+        })
+    }
+
     /// Whether a request to this peer is open.
     pub(crate) fn awaits(&self, peer: NodeId) -> bool {
         self.open.contains_key(&peer)

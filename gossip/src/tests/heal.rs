@@ -314,3 +314,19 @@ fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
         assert!((0..20).all(|n| world.gossip(n).is_converged()));
     }
 }
+
+#[test]
+fn a_node_that_catches_up_does_not_compare_itself_with_every_peer() {
+    let mut world = World::new(10, 25);
+    world.rules = Rules { latency_us: 10_000..=20_000, ..Rules::default() };
+    world.partition(&[0, 1, 2, 3, 4]);
+    write_many(&mut world, &[0, 1, 2, 3, 4], 10_000);
+    write_many(&mut world, &[5, 6, 7, 8, 9], 10_000);
+    world.run(2 * ROUND);
+    let exchanges = |world: &World| world.count(|e| matches!(e, Event::ExchangeDone { .. }));
+    let before = exchanges(&world);
+    world.connect_all();
+    world.run_until(ROUND, "equal digests", |w| w.digests().len() == 1);
+    let done = exchanges(&world) - before;
+    assert!(done <= 3 * 10, "{done} exchanges of ten nodes");
+}
