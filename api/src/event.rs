@@ -146,6 +146,16 @@ pub enum What {
 }
 
 impl What {
+    /// The value or element that it names.
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value } => {
+                Some(value)
+            }
+            _ => None,
+        }
+    }
+
     /// The type that it is about; none for `del`, which may be about any.
     pub const fn kind(&self) -> Option<Kind> {
         match self {

@@ -58,8 +58,37 @@ impl Told {
         }
     }
 
+    fn of_change(change: &Change) -> Self {
+        Told::new(&change.key, encode(CHANGE, change, change.position.as_ref()))
+    }
+}
+
+/// An item of a ring.
+#[derive(Debug, Clone)]
+enum Item {
+    Encoded(Told),
+    /// A change that had no watcher. A watcher that resumes encodes it.
+    Plain(Arc<Change>),
+}
+
+impl Item {
+    fn into_told(self) -> Told {
+        match self {
+            Item::Encoded(told) => told,
+            Item::Plain(change) => Told::of_change(&change),
+        }
+    }
+
+    /// Its approximate memory.
     fn bytes(&self) -> usize {
-        size_of::<Told>() + self.subject.len() + self.frame.len()
+        match self {
+            Item::Encoded(told) => size_of::<Told>() + told.subject.len() + told.frame.len(),
+            Item::Plain(change) => {
+                let names = change.field.iter().chain([&change.key]).map(String::len);
+                let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
+                size_of::<Change>() + names.chain(values).map(|len| size_of::<String>() + len).sum::<usize>()
+            }
+        }
     }
 }
 
@@ -74,7 +103,7 @@ struct Ring {
 struct Kept {
     /// How many there have been: the place after the latest.
     count: u64,
-    told: VecDeque<Told>,
+    told: VecDeque<Item>,
     bytes: usize,
     told_max: usize,
     bytes_max: usize,
@@ -99,7 +128,7 @@ impl Ring {
     }
 
     /// Adds what `tell` makes of its place.
-    fn push(&self, tell: impl FnOnce(u64) -> Told) {
+    fn push(&self, tell: impl FnOnce(u64) -> Item) {
         let mut kept = lock(&self.kept);
         kept.count += 1;
         let told = tell(kept.count);
@@ -167,7 +196,8 @@ impl Reader {
         }
         let told = kept.told.get(usize::try_from(self.next - oldest).ok()?)?.clone();
         self.next += 1;
-        Some(Ok(told))
+        drop(kept);
+        Some(Ok(told.into_told()))
     }
 
     /// How many there were before the next one.
@@ -202,7 +232,7 @@ impl Listeners {
         self.tell_changes(changes);
         // Events are kept for present readers only: a client that comes back does not ask for earlier ones.
         if self.events.has_readers() {
-            self.events.push(|_| Told::new(&event.event, encode(EVENT, event, None)));
+            self.events.push(|_| Item::Encoded(Told::new(&event.event, encode(EVENT, event, None))));
         } else {
             self.events.clear();
         }
@@ -212,9 +242,12 @@ impl Listeners {
     pub(crate) fn tell_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
-                let position = self.position(count);
-                change.position = Some(position.clone());
-                Told::new(&change.key, encode(CHANGE, &change, Some(&position)))
+                change.position = Some(self.position(count));
+                if self.changes.has_readers() {
+                    Item::Encoded(Told::of_change(&change))
+                } else {
+                    Item::Plain(Arc::new(change))
+                }
             });
         }
     }
@@ -357,7 +390,7 @@ mod tests {
         }
         let (kept, bytes) = {
             let kept = lock(&listeners.changes.kept);
-            (kept.told.len(), kept.told.iter().map(Told::bytes).sum::<usize>())
+            (kept.told.len(), kept.told.iter().map(Item::bytes).sum::<usize>())
         };
         assert!(bytes <= WATCH_KEPT_BYTES_MAX && kept > 200, "{kept} changes of {bytes} bytes");
         let first = |at: usize| {

@@ -413,7 +413,8 @@ impl Observer {
             what,
             origin: origin.clone(),
             age_ms,
-            was: was.clone(),
+            // Where there are several changes, it is empty.
+            was: std::mem::take(&mut was),
             concurrent: is_concurrent,
             position: None,
         };
