@@ -1,5 +1,5 @@
 //! Time to open a store with many keys after `kill -9`: until its process lists its members, and until it answers
-//! reads.
+//! reads. A daemon also has a peer, in this process, which notes when it is a member again.
 //!
 //! Only the process is killed, not the machine: for all systems, the files are in the page cache. SQLite runs in this
 //! process; `kill -9` would leave its files as they are, so a copy of them is opened.
@@ -15,9 +15,12 @@ use crate::report::note;
 use crate::scratch::{self, Store};
 use crate::sqlite;
 use anyhow::{Context as _, Result, ensure};
-use chinwag_api::{WriteOp, WriteRequest, paths};
+use chinwag_api::{InviteReply, Status, WriteOp, WriteRequest, paths};
+use chinwag_daemon::config::JoinBy;
+use chinwag_daemon::{Config, Daemon, Handle};
 use serde_json::{Value, json};
 use std::future::Future;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -107,7 +110,7 @@ async fn measure(options: &Options) -> Result<Sheet> {
         sheet.columns.push(("etcd", etcd));
     }
     sheet.goal("reads_answered_after_ms", Of::Median, Bound::AtMost, 2_000.0);
-    sheet.goal("members_answered_after_ms", Of::Median, Bound::AtMost, 100.0);
+    sheet.goal("alive_at_peer_after_ms", Of::Median, Bound::AtMost, 100.0);
     Ok(sheet)
 }
 
@@ -157,6 +160,7 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
     note(&format!("chinwag takes {} keys ...", options.keys));
     let binaries = Binaries::find(options.bin_dir.as_deref())?;
     let mut daemon = Lone::start(&binaries, data, &[])?;
+    let peer = peer_of(&daemon.connections().await?, &data.with_file_name("peer")).await?;
     let begun = Instant::now();
     fill(options, BATCH, daemon.connections().await?, |connections, rows| async move {
         let ops = rows.into_iter().map(|(key, value)| WriteOp::Set { key, value: value.into() }.into());
@@ -165,12 +169,29 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
     })
     .await?;
     let filled = begun.elapsed();
+    let mut alive = Vec::new();
     let (mut opened, path) = (Opened::default(), paths::cell(&key(options.probe()), &[]));
     for run in 1..=options.runs {
         note(&format!("chinwag is opened, {run} of {} ...", options.runs));
+        await_peer(&daemon.connections().await?).await?;
         daemon.kill_9();
+        until(Instant::now(), async || {
+            ensure!(peer.members().await?.alive == 1, "the peer does not notice the crash");
+            Ok(())
+        })
+        .await?;
+        let mut events = peer.events();
         let begun = Instant::now();
         daemon.start_again()?;
+        let is_alive = async {
+            while let Some(Ok(event)) = events.next().await {
+                if event.subject() == "member.alive" {
+                    return Some(ms(begun));
+                }
+            }
+            None
+        };
+        alive.push(tokio::time::timeout(OPEN_WITHIN, is_alive).await?.context("the peer has missed events")?);
         let connections = daemon.connections().await?;
         opened.members.push(until(begun, || connections.get(paths::MEMBERS)).await?);
         opened.reads.push(until(begun, || connections.get(&path)).await?);
@@ -182,7 +203,33 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
         ensure!(status["keys"] == options.keys, "the daemon has lost keys: {status}");
     }
     let resident = cost::memory_of(daemon.pid())?.resident_bytes;
-    Ok(opened.into_column(filled, bytes_of(data)?, Some(resident)))
+    peer.stop().await;
+    let mut column = opened.into_column(filled, bytes_of(data)?, Some(resident));
+    column.spread("alive_at_peer_after_ms", alive);
+    Ok(column)
+}
+
+/// Starts a second member of a daemon's overlay.
+async fn peer_of(daemon: &Connections, data: &Path) -> Result<Handle> {
+    let invite: InviteReply = serde_json::from_slice(&daemon.post(paths::INVITE, b"{}".to_vec()).await?)?;
+    let config = crate::ours::config(Ipv4Addr::LOCALHOST.into(), data, "peer")?;
+    Ok(Daemon::start(Config {
+        join: Some(JoinBy::Invite(invite.token.parse()?)),
+        snapshots: false,
+        ..config
+    })
+    .await?)
+}
+
+/// Waits until the peer has the daemon's state, and is idle.
+async fn await_peer(daemon: &Connections) -> Result<()> {
+    let is_in_step = async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let status: Status = serde_json::from_slice(&daemon.get(paths::STATUS).await?)?;
+        ensure!(status.in_step.peers == 1, "the peer does not catch up");
+        Ok(())
+    };
+    until(Instant::now(), is_in_step).await.map(drop)
 }
 
 async fn of_etcd(options: &Options, data: &Path) -> Result<Column> {
