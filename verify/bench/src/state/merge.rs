@@ -14,7 +14,7 @@ use super::material::{self, Material, WALL_MS, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
 use chinwag_base::{Digest, Key, ReplicaId, WallTime};
-use chinwag_crdt::{Dot, Dots, Effect, Entry, Extent, Hlc, Place, Replica, Staged};
+use chinwag_crdt::{Bundle, Dot, Dots, Effect, Entry, Extent, Hlc, Place, Replica, Staged};
 use crdts::{CmRDT, CvRDT, MVReg, Map, Orswot};
 use serde_json::json;
 use std::hint::black_box;
@@ -83,7 +83,7 @@ fn element(n: usize, bytes: usize) -> String {
 }
 
 /// Stages and commits entries like a chunk of an exchange.
-fn take(replica: &mut Replica, entries: Vec<Entry>) -> Result<()> {
+fn take(replica: &mut Replica, entries: Vec<Arc<Bundle>>) -> Result<()> {
     let wall = WallTime::from_unix_ms(WALL_MS);
     let mut staged = 0;
     for entry in entries {
@@ -99,8 +99,9 @@ fn take(replica: &mut Replica, entries: Vec<Entry>) -> Result<()> {
     Ok(())
 }
 
-fn owned(entries: Vec<Arc<Entry>>) -> Vec<Entry> {
-    entries.into_iter().map(Arc::unwrap_or_clone).collect()
+/// Each entry in a bundle of its own, the worst case. Like the operations of `crdts`, they are built before the time starts.
+fn bundles(entries: Vec<Arc<Entry>>) -> Vec<Arc<Bundle>> {
+    entries.into_iter().map(|entry| Arc::new(entry.into())).collect()
 }
 
 /// A replica that writes sets.
@@ -110,13 +111,13 @@ struct Writer {
 }
 
 impl Writer {
-    fn entry(&mut self, key: &Key, effect: Effect, removed: Dots) -> Entry {
+    fn entry(&mut self, key: &Key, effect: Effect, removed: Dots) -> Arc<Bundle> {
         self.counter += 1;
         let dot = Dot::new(self.me, self.counter);
-        Entry { dot, hlc: Hlc::new(WALL_MS - 1_000, 0), key: key.clone(), effect, removed }
+        Entry { dot, hlc: Hlc::new(WALL_MS - 1_000, 0), key: key.clone(), effect, removed }.into()
     }
 
-    fn add(&mut self, key: &Key, n: usize, bytes: usize) -> Result<Entry> {
+    fn add(&mut self, key: &Key, n: usize, bytes: usize) -> Result<Arc<Bundle>> {
         Ok(self.entry(key, Effect::Add { element: as_value(&element(n, bytes))? }, Dots::new()))
     }
 }
@@ -127,8 +128,8 @@ fn chinwag(options: &Options) -> Result<Column> {
     for run in 0..options.runs {
         let mut material = Material::new(16, options.elements, options.value_bytes);
         let mut replica = Replica::new(material::replica(10_000, 1));
-        take(&mut replica, owned(material.write(0..options.elements)?))?;
-        let newer = owned(material.write(0..options.elements)?);
+        take(&mut replica, bundles(material.write(0..options.elements)?))?;
+        let newer = bundles(material.write(0..options.elements)?);
         let (taken, seconds) = timed(|| take(&mut replica, newer));
         taken?;
         ensure!(replica.len() == options.elements, "all registers are there");
@@ -137,7 +138,7 @@ fn chinwag(options: &Options) -> Result<Column> {
         let mut writer = Writer { me: material::replica(run, 1), counter: 0 };
         let mut replica = Replica::new(material::replica(10_000, 1));
         let keys: Vec<Key> = (0..options.sets).map(|n| material::key(16, n)).collect::<Result<_>>()?;
-        let adds: Vec<Entry> = (0..options.elements)
+        let adds: Vec<Arc<Bundle>> = (0..options.elements)
             .map(|n| writer.add(&keys[n % keys.len()], n, options.value_bytes))
             .collect::<Result<_>>()?;
         let (taken, seconds) = timed(|| take(&mut replica, adds));
@@ -155,7 +156,7 @@ fn chinwag(options: &Options) -> Result<Column> {
 fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
     let key: Key = "app/large-set".parse()?;
     let mut writer = Writer { me: material::replica(1, 1), counter: 0 };
-    let base: Vec<Entry> =
+    let base: Vec<Arc<Bundle>> =
         (0..options.elements).map(|n| writer.add(&key, n, options.value_bytes)).collect::<Result<_>>()?;
     let mut theirs = Replica::new(material::replica(2, 1));
     take(&mut theirs, base.clone())?;
@@ -164,7 +165,7 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
     let mut difference = Vec::new();
     for n in 0..half {
         difference.push(other.add(&key, options.elements + n, options.value_bytes)?);
-        let gone = base[n * (options.elements / half.max(1))].dot;
+        let gone = base[n * (options.elements / half.max(1))].first();
         difference.push(other.entry(&key, Effect::Remove, [gone].into_iter().collect()));
     }
     for entry in &difference {
