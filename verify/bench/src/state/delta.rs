@@ -9,7 +9,6 @@ use super::figures::{Bound, Column, Of, Sheet};
 use super::material::{self, Material};
 use super::world::{Rules, World, phantoms};
 use super::{MEET, us};
-use crate::membership::options::Delivery;
 use anyhow::{Context as _, Result, ensure};
 use chinwag_base::Lane;
 use chinwag_gossip::{Config, Input, Message, Recovered};
@@ -78,7 +77,7 @@ fn runs(options: &Options, differ: usize) -> usize {
 pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Result<World> {
     let base = material.write(0..material.keys())?;
     material.live_again();
-    let rules = Rules { delivery: Delivery::Streams, timed: true, ..Rules::default() };
+    let rules = Rules { timed: true, ..Rules::default() };
     let mut world = World::new(config, rules, 1);
     let recovered = if in_log {
         let rows = material::log(&base);

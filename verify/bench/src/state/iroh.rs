@@ -31,15 +31,6 @@ pub(super) const WARM_UP: usize = 20;
 /// Number of members whose address a newcomer has.
 const KNOWN: usize = 3;
 
-/// The effect of packet loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lost {
-    /// Frames arrive late, as on the streams that iroh uses.
-    Late,
-    /// Frames are lost, as on chinwag's gossip lane.
-    Never,
-}
-
 enum Happening {
     Arrive { from: usize, to: usize, message: Message<Peer> },
     Gone { of: usize, to: usize },
@@ -55,7 +46,6 @@ struct World {
     queue: Queue<Happening>,
     /// The last arrival per direction, because a stream preserves the order.
     arrives: HashMap<(usize, usize), Moment>,
-    lost: Lost,
     topic: TopicId,
     /// The receivers of the measured broadcast, with the time.
     received: Vec<(usize, Moment)>,
@@ -76,7 +66,7 @@ fn number(peer: &Peer) -> usize {
 }
 
 impl World {
-    fn new(lost: Lost) -> Self {
+    fn new() -> Self {
         World {
             now: Moment::from_millis(1_000),
             origin: Instant::now(),
@@ -84,7 +74,6 @@ impl World {
             network: Network::of_links(10_000..50_000, 1, 0.0),
             queue: Queue::default(),
             arrives: HashMap::new(),
-            lost,
             topic: TopicId::from([1; 32]),
             received: Vec::new(),
             data: 0,
@@ -140,15 +129,8 @@ impl World {
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message<Peer>) {
-        let at = if self.lost == Lost::Late {
-            let takes = self.network.stream_between(from, to);
-            self.in_order(from, to, takes)
-        } else {
-            match self.network.datagram(from, to) {
-                Some(takes) => self.now + takes,
-                None => return,
-            }
-        };
+        let takes = self.network.stream_between(from, to);
+        let at = self.in_order(from, to, takes);
         self.queue.put(at, Happening::Arrive { from, to, message });
     }
 
@@ -183,8 +165,8 @@ impl World {
 ///
 /// # Errors
 /// If the members don't converge.
-pub fn column(options: &Options, lost: Lost) -> Result<Column> {
-    let mut world = World::new(lost);
+pub fn column(options: &Options) -> Result<Column> {
+    let mut world = World::new();
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     for number in 0..options.nodes {
         let known = (0..KNOWN.min(number)).map(|_| rng.random_range(0..number)).collect();
@@ -223,15 +205,15 @@ mod tests {
     use super::super::figures::Sheet;
     use super::*;
 
-    fn figures(nodes: usize, loss: f64, lost: Lost) -> serde_json::Value {
+    fn figures(nodes: usize, loss: f64) -> serde_json::Value {
         let options = Options { nodes, writes: 5, loss, iroh_gossip: true };
-        let columns = vec![("iroh_gossip", column(&options, lost).unwrap())];
+        let columns = vec![("iroh_gossip", column(&options).unwrap())];
         Sheet { columns, ..Sheet::default() }.systems()["iroh_gossip"].clone()
     }
 
     #[test]
     fn a_broadcast_reaches_all_members_along_a_tree() {
-        let of = figures(60, 0.0, Lost::Late);
+        let of = figures(60, 0.0);
         assert_eq!(of["delivered_ratio"], 1, "{of:#}");
         assert!(of["all_have_it_ms"]["median"].as_f64().unwrap() >= 50.0, "{of:#}");
         assert!(of["duplicates_per_message"]["median"].as_f64().unwrap() < 1.5, "{of:#}");
@@ -239,7 +221,7 @@ mod tests {
 
     #[test]
     fn what_is_lost_on_a_stream_is_late() {
-        let all = |loss| figures(40, loss, Lost::Late)["all_have_it_ms"]["median"].as_f64().unwrap();
+        let all = |loss| figures(40, loss)["all_have_it_ms"]["median"].as_f64().unwrap();
         let (without, with) = (all(0.0), all(0.3));
         assert!(with > without + 150.0, "{without} ms, then {with} ms");
     }

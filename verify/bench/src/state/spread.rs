@@ -5,10 +5,9 @@
 //! the network is measured. The first writes form the tree and aren't counted.
 
 use super::figures::{Bound, Column, Of, Sheet};
-use super::iroh::{self, Lost};
+use super::iroh;
 use super::material;
 use super::world::{Rules, World};
-use crate::membership::options::Delivery;
 use anyhow::{Context as _, Result};
 use chinwag_crdt::Op;
 use chinwag_gossip::{Config, Recovered};
@@ -38,7 +37,7 @@ pub struct Options {
     pub nodes: usize,
     /// Number of writes, one after the other, each by another member.
     pub writes: usize,
-    /// Share of lost frames on the gossip lane.
+    /// Share of lost packets. They are sent again, and delay the frames behind them.
     pub loss: f64,
     /// Whether iroh-gossip is measured too.
     pub iroh_gossip: bool,
@@ -60,10 +59,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
     };
     sheet.columns.push(("chinwag", chinwag(options)?));
     if options.iroh_gossip {
-        sheet.columns.push(("iroh_gossip", iroh::column(options, Lost::Late)?));
-    }
-    if options.iroh_gossip && options.loss > 0.0 {
-        sheet.columns.push(("iroh_gossip_datagrams", iroh::column(options, Lost::Never)?));
+        sheet.columns.push(("iroh_gossip", iroh::column(options)?));
     }
     sheet.goal("delivered_ratio", Of::Median, Bound::AtLeast, 1.0);
     if options.loss == 0.0 {
@@ -126,9 +122,7 @@ pub(super) fn connect(world: &mut World, nodes: usize, seed: u64) {
 }
 
 fn chinwag(options: &Options) -> Result<Column> {
-    let delivery = if options.loss > 0.0 { Delivery::Datagrams } else { Delivery::Streams };
-    let rules =
-        Rules { latency_us: 10_000..50_000, links: true, loss: options.loss, delivery, ..Rules::default() };
+    let rules = Rules { latency_us: 10_000..50_000, links: true, loss: options.loss, ..Rules::default() };
     let mut world = World::new(Config::default(), rules, 1);
     for number in 0..options.nodes {
         world.add(material::replica(number, 1), Recovered::default());

@@ -7,7 +7,6 @@
 use super::material::{WALL_MS, node, signer};
 use crate::cost;
 use crate::membership::network::Network;
-use crate::membership::options::Delivery;
 use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, Rights, WallTime};
 use chinwag_crdt::{Dot, Op};
 use chinwag_gossip::{
@@ -30,8 +29,6 @@ pub struct Rules {
     pub links: bool,
     /// Share of lost messages.
     pub loss: f64,
-    /// The effect of loss on the gossip lane. Lost frames of the bulk lane arrive late.
-    pub delivery: Delivery,
     /// Commit time in microseconds, uniformly distributed; zero if the range is empty.
     pub fsync_us: Range<u64>,
     /// Whether frames of the gossip lane arrive at all.
@@ -46,7 +43,6 @@ impl Default for Rules {
             latency_us: 1_000..50_000,
             links: false,
             loss: 0.0,
-            delivery: Delivery::Streams,
             fsync_us: 0..0,
             gossip_lane: true,
             timed: false,
@@ -276,22 +272,10 @@ impl World {
             Frame::Gossip(message) if !self.rules.timed => Frames::Message(Box::new(message)),
             _ => Frames::Bytes(lane, bytes),
         };
-        let is_stream = lane == Lane::Bulk || self.rules.delivery == Delivery::Streams;
-        let takes = if is_stream {
-            self.network.stream_between(from, to)
-        } else {
-            match self.network.datagram(from, to) {
-                Some(takes) => takes,
-                None => return,
-            }
-        };
-        let mut at = self.now() + takes;
-        if is_stream {
-            let last = self.arrives.entry((from, to, lane)).or_default();
-            at = at.max(*last);
-            *last = at;
-        }
-        self.hosts.put(at, to, Happening::Arrive { from, frame });
+        let at = self.now() + self.network.stream_between(from, to);
+        let last = self.arrives.entry((from, to, lane)).or_default();
+        *last = at.max(*last);
+        self.hosts.put(*last, to, Happening::Arrive { from, frame });
     }
 
     fn is_cut(&self, a: usize, b: usize) -> bool {
