@@ -2,7 +2,7 @@
 //!
 //! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at once, which QUIC
 //! hides; QUIC first elsewhere. Among these the order of [`address::sort`] decides. Each next address starts when all earlier ones have failed, or a quarter of a second
-//! after the one before it (Happy Eyeballs, RFC 8305), and the first connection wins. Where TCP was refused or
+//! after the one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was refused or
 //! cut off, QUIC at the same IP address is not waited for: the process is gone, or has no room.
 
 use super::address::{from_multiaddr, to_node, without_peer};
@@ -22,6 +22,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
+
+/// TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
+const LOOPBACK_STAGGER_MS: u64 = 2_000;
 
 /// The addresses in the order in which to try them, without `own` ones, repetitions, and those to which nothing can
 /// connect. Loopback comes last for a peer that seems to be on another machine.
@@ -111,6 +114,8 @@ struct Progress {
 /// The place of one address in its dial.
 pub(super) struct Turn {
     rank: usize,
+    /// Whether the first address of the dial is TCP on loopback.
+    follows_loopback: bool,
     address: Address,
     progress: Arc<watch::Sender<Progress>>,
 }
@@ -125,10 +130,13 @@ impl Plans {
     /// Before the swarm is told to dial: these addresses in this order.
     pub(super) fn announce(&self, peer: PeerId, order: &[Multiaddr]) {
         let progress = Arc::new(watch::Sender::new(Progress::default()));
+        let first = order.first().and_then(from_multiaddr);
+        let follows_loopback =
+            first.is_some_and(|first| first.is_loopback() && first.transport == Transport::Tcp);
         let mut turns = lock(&self.turns);
         for (rank, multiaddr) in order.iter().enumerate() {
             if let Some(address) = from_multiaddr(multiaddr) {
-                let turn = Turn { rank, address, progress: progress.clone() };
+                let turn = Turn { rank, follows_loopback, address, progress: progress.clone() };
                 turns.insert((peer, multiaddr.clone()), turn);
             }
         }
@@ -168,9 +176,12 @@ impl Turn {
     /// Until all earlier attempts have failed, or have had their time.
     async fn wait(&self) {
         let mut progress = self.progress.subscribe();
+        let is_spare = self.rank > 0 && self.follows_loopback && self.address.is_loopback();
+        let delay_ms =
+            (DIAL_STAGGER_MS * self.rank as u64).max(if is_spare { LOOPBACK_STAGGER_MS } else { 0 });
         tokio::select! {
             _ = progress.wait_for(|progress| progress.failed >= self.rank) => {}
-            () = sleep(Duration::from_millis(DIAL_STAGGER_MS * self.rank as u64)) => {}
+            () = sleep(Duration::from_millis(delay_ms)) => {}
         }
     }
 
@@ -245,6 +256,18 @@ mod tests {
         let ours = [(old, DialFailure::Refused), (there, DialFailure::Reset)];
         assert_eq!(most_telling(&ours, &bridge), DialFailure::Reset, "our own bridge proves nothing");
         assert_eq!(most_telling(&[], &[]), DialFailure::NoAddress);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_handshake_gets_more_time_on_loopback() {
+        for (ip, ms) in [("127.0.0.1", LOOPBACK_STAGGER_MS), ("192.168.1.2", DIAL_STAGGER_MS)] {
+            let (plans, peer, begun) = (Plans::default(), PeerId::random(), tokio::time::Instant::now());
+            let order = ["tcp/1", "udp/1/quic-v1"]
+                .map(|rest| format!("/ip4/{ip}/{rest}").parse::<Multiaddr>().unwrap());
+            plans.announce(peer, &order);
+            plans.turn(&order[1].clone().with_p2p(peer).unwrap()).unwrap().wait().await;
+            assert_eq!(begun.elapsed(), Duration::from_millis(ms));
+        }
     }
 
     #[tokio::test(start_paused = true)]
