@@ -34,12 +34,12 @@ pub enum DecodeError {
 /// # Panics
 /// Only for a type whose own `Serialize` fails; ours do not.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    /// Initial capacity: most frames fit without reallocation, and the excess is released.
-    const ROOM_BYTES: usize = 1_024;
+    /// Initial capacity: most frames and rows fit without reallocation.
+    const ROOM_BYTES: usize = 256;
     let mut bytes = Vec::with_capacity(ROOM_BYTES);
     bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard())
         .expect("a value encodes, because none of our types refuses to");
-    bytes.shrink_to_fit();
+    bytes.shrink_to(ROOM_BYTES);
     bytes
 }
 

@@ -5,7 +5,7 @@
 
 use crate::admit::Door;
 use crate::budgets::Budgets;
-use crate::clock;
+use crate::clock::{self, Timer};
 use crate::gauges::Gauges;
 use crate::health::Progress;
 use crate::history::Recorder;
@@ -26,7 +26,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::sleep;
 
 /// A pause longer than this is a stall: well above a scheduler's delay, well below a failed probe.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -151,6 +150,7 @@ impl Driver {
     pub(crate) async fn run(mut self) -> Stopped {
         let mut next_wall = clock::now();
         let mut began = clock::now();
+        let mut timer = Timer::new();
         loop {
             let now = clock::now();
             if now >= next_wall {
@@ -170,7 +170,7 @@ impl Driver {
             // What is overdue already is work that goes on at once, and no pause of this process.
             let deadline = deadline.max(ready);
 
-            let woken = self.wait(deadline).await;
+            let woken = self.wait(timer.until(deadline)).await;
             began = clock::now();
             self.note_stall(began.since(deadline));
             self.wake(woken);
@@ -216,8 +216,7 @@ impl Driver {
         stopped
     }
 
-    async fn wait(&mut self, deadline: Moment) -> Woken {
-        let nap = deadline.since(clock::now());
+    async fn wait(&mut self, deadline: impl Future<Output = ()>) -> Woken {
         let network = async {
             match &mut self.network {
                 Some((_, inbox)) => inbox.next().await,
@@ -230,7 +229,7 @@ impl Driver {
             stored = self.stored.recv() => Woken::Stored(stored),
             stored = self.records_stored.recv() => Woken::Records(stored),
             command = self.commands.recv() => Woken::Command(command),
-            () = sleep(nap) => Woken::Time,
+            () = deadline => Woken::Time,
         }
     }
 

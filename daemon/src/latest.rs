@@ -17,6 +17,8 @@ const LACKING_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     changes: VecDeque<Traced>,
+    /// Number of the oldest ones that have reached all live peers.
+    settled: usize,
 }
 
 #[derive(Debug)]
@@ -55,18 +57,21 @@ impl Latest {
         self.changes.push_back(Traced { dot, shown, way: Way::LackedFrom(NodeId::from_bytes([0; 32])) });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
+            self.settled = self.settled.saturating_sub(1);
         }
     }
 
     /// Notes which changes have reached all live peers. Call it when their clocks may have changed.
     pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        if !self.changes.iter().any(|change| matches!(change.way, Way::LackedFrom(_))) {
+        let is_settled = |change: &&Traced| matches!(change.way, Way::Everywhere { .. });
+        self.settled += self.changes.range(self.settled..).take_while(is_settled).count();
+        if self.settled == self.changes.len() {
             return;
         }
         let now = now();
         // A peer that lacks one change usually lacks the later ones too.
         let mut behind = None;
-        for change in &mut self.changes {
+        for change in self.changes.range_mut(self.settled..) {
             let Way::LackedFrom(first) = change.way else { continue };
             if behind == Some(first) {
                 continue;

@@ -112,15 +112,15 @@ fn router(shared: Arc<Shared>) -> Router {
         .route(paths::METRICS, get(metrics::metrics))
         .fallback(no_such_path)
         .method_not_allowed_fallback(wrong_method)
-        .layer(middleware::from_fn_with_state(shared.clone(), room::charge))
-        .layer(middleware::from_fn(log))
+        .layer(middleware::from_fn_with_state(shared.clone(), answer))
         .with_state(shared)
 }
 
-async fn log(request: Request, next: Next) -> Response {
-    let call = format!("{} {}", request.method(), request.uri().path());
-    let response = next.run(request).await;
-    tracing::debug!(target: "chinwag", event = "api.call", call, status = response.status().as_u16());
+async fn answer(State(daemon): Daemon, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let response = room::charge(&daemon.answers, next.run(request).await).await;
+    let call = || format!("{method} {}", uri.path());
+    tracing::debug!(target: "chinwag", event = "api.call", call = call(), status = response.status().as_u16());
     response
 }
 

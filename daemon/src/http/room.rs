@@ -6,8 +6,7 @@
 use super::Refused;
 use crate::daemon::Shared;
 use axum::body::{Body, Bytes, HttpBody as _};
-use axum::extract::{FromRequest, Request, State};
-use axum::middleware::Next;
+use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
@@ -58,14 +57,13 @@ pub(super) fn held(bytes: Bytes, room: Permit) -> Bytes {
 }
 
 /// Takes room for each answer that is not small.
-pub(super) async fn charge(State(daemon): State<Arc<Shared>>, request: Request, next: Next) -> Response {
-    let response = next.run(request).await;
+pub(super) async fn charge(answers: &Room, response: Response) -> Response {
     // A stream has no length, and brings its own bounds.
     let Some(length) = response.body().size_hint().exact() else { return response };
     if length <= API_SMALL_ANSWER_BYTES as u64 {
         return response;
     }
-    let Some(room) = daemon.answers.take(usize::try_from(length).unwrap_or(usize::MAX)) else {
+    let Some(room) = answers.take(usize::try_from(length).unwrap_or(usize::MAX)) else {
         let failure = Failure::new(Kind::Busy, "too many answers wait for clients that do not read them");
         return Refused::from(failure.hint("try again in a moment")).into_response();
     };
