@@ -638,3 +638,22 @@ async fn keys_that_whole_cells_delete_can_be_imported_again() {
     agree(&[&alpha, &beta]).await;
     assert_eq!(beta.client.cell("k07", &CellQuery::default()).await.unwrap().content, register("7"));
 }
+
+#[tokio::test]
+async fn pages_of_keys_are_full_however_few_keys_match() {
+    let ground = Ground::new();
+    let alpha = ground.start("alpha").await;
+    let all: Vec<String> = (0..1_024).map(|n| format!("k{n:04}")).collect();
+    alpha.write(all.iter().map(|key| set(key, "v")).collect()).await.unwrap();
+    for (end, limit) in [("", 512), ("", 1_000), ("11", 7), ("1023", 1)] {
+        let mut query =
+            KeysQuery { pattern: Some(format!("*{end}")), limit: Some(limit), ..KeysQuery::default() };
+        let matching: Vec<&String> = all.iter().filter(|key| key.ends_with(end)).collect();
+        for expected in matching.chunks(limit as usize) {
+            let page = alpha.client.keys(&query).await.unwrap();
+            assert_eq!(page.keys.iter().map(|row| &row.key).collect::<Vec<_>>(), expected);
+            query.after = page.next;
+        }
+        assert_eq!(query.after, None);
+    }
+}

@@ -45,6 +45,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::net::UnixListener;
+use tokio::sync::Semaphore;
 
 /// Binds the API's socket.
 pub(crate) fn bind(path: &Path) -> Result<UnixListener, Failure> {
@@ -162,6 +163,21 @@ impl<T: Schema> IntoResponse for Reply<T> {
     fn into_response(self) -> Response {
         ([(header::CONTENT_TYPE, "application/json")], to_json(&self.0) + "\n").into_response()
     }
+}
+
+/// Parses or encodes JSON, on another thread if it is large. A busy worker of the runtime delays the sockets of other clients
+/// and of peers. Requests don't queue for these threads, because each holds its data meanwhile.
+async fn offload<T: Send + 'static>(
+    is_large: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    static THREADS: Semaphore = Semaphore::const_new(2);
+    let Some(Ok(thread)) = is_large.then(|| THREADS.try_acquire()) else { return Ok(work()) };
+    let work = move || {
+        let _thread = thread;
+        work()
+    };
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))
 }
 
 /// A refusal, with the status that its kind has.

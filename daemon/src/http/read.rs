@@ -1,7 +1,7 @@
 //! Looking: version, status, cells, keys.
 
 use super::members::{OFFLINE, silence};
-use super::{Answered, Daemon, Reply, parse_query};
+use super::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::clock;
 use crate::daemon::Shared;
 use crate::doctor::span;
@@ -29,6 +29,7 @@ use chinwag_membership::State as Standing;
 use chinwag_node::{Input, Node, Reply as Answer};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::task::yield_now;
 
 /// How long a read waits for the write that it should see, unless the client says.
 const AFTER_WITHIN: Duration = Duration::from_secs(10);
@@ -191,7 +192,7 @@ pub(super) async fn health(State(daemon): Daemon) -> Response {
     (status, Reply(Health { ok, problems })).into_response()
 }
 
-pub(super) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -> Answered<Cell> {
+pub(super) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -> Result<Response, Refused> {
     let (key, field) = paths::cell_of(uri.path()).ok_or_else(bad_path)?;
     let query: CellQuery = parse_query(&uri)?;
     let key = parse_field(&key, &field)?;
@@ -201,13 +202,14 @@ pub(super) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) ->
     let wanted = key.clone();
     let found = engine
         .look(move |node, observer, _| match node.gossip().replica().get(&wanted) {
-            Some(read) => Ok(shown(node, &wanted, &read, siblings, observer)),
+            Some(read) => Ok((shown(node, &wanted, &read, siblings, observer), read.values())),
             None => Err(some_keys(node)),
         })
         .await?;
     // The client of this crate escapes what it puts into a path.
     let is_by_hand = !headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"chinwag/"));
-    found.map(Reply).map_err(|keys| no_such_key(&key, &keys, is_by_hand).into())
+    let (cell, values) = found.map_err(|keys| no_such_key(&key, &keys, is_by_hand))?;
+    Ok(offload(values > LOOK_VALUES_MAX, || Reply(cell).into_response()).await?)
 }
 
 /// A path with a broken escape.
@@ -346,12 +348,13 @@ pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> Stri
     }
 }
 
-pub(super) async fn cells(State(daemon): Daemon, uri: Uri) -> Answered<Cells> {
+pub(super) async fn cells(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
     let CellsQuery { prefix, siblings, limit, after, after_write, timeout_ms } = parse_query(&uri)?;
     let engine = daemon.running().await?;
     follow(&engine, after_write.as_ref(), timeout_ms).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX);
-    Ok(Reply(page(&engine, prefix.unwrap_or_default(), after, siblings, limit).await?))
+    let page = page(&engine, prefix.unwrap_or_default(), after, siblings, limit).await?;
+    Ok(offload(true, || Reply(page).into_response()).await?)
 }
 
 /// One page of cells whose keys begin with `prefix`, after the key `after`.
@@ -387,6 +390,8 @@ pub(crate) async fn page(
         if page.next.is_none() || is_full(&page, bytes) {
             return Ok(page);
         }
+        // Otherwise this task and the driver wake each other, and no socket is polled.
+        yield_now().await;
     }
 }
 
@@ -394,25 +399,27 @@ pub(super) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
     let query: KeysQuery = parse_query(&uri)?;
     let pattern = query.pattern.as_deref().map_or_else(|| Ok(Pattern::all()), parse_pattern)?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
-    let after = query.after;
     let engine = daemon.running().await?;
     follow(&engine, query.after_write.as_ref(), query.timeout_ms).await?;
-    let keys = engine
-        .look(move |node, _, _| {
+    let (mut keys, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
+    // A pattern may match few of many keys, so this takes several looks too.
+    while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
+        let pattern = pattern.clone();
+        let look = move |node: &Node, _: &Observer, _| {
             let replica = node.gossip().replica();
-            let mut rows: Vec<KeyRow> = replica
-                .keys_after(pattern.prefix(), after.as_deref().unwrap_or(""))
-                .filter(|key| pattern.matches(key.as_str()))
-                .take(limit + 1)
-                .map(|key| KeyRow { kind: kind_of(&replica.kinds(&key)), key: key.to_string() })
-                .collect();
-            let more = rows.len() > limit;
-            rows.truncate(limit);
-            let next = rows.last().filter(|_| more).map(|row| row.key.clone());
-            Keys { keys: rows, next }
-        })
-        .await?;
-    Ok(Reply(keys))
+            let seen: Vec<Key> = replica.keys_after(pattern.prefix(), &after).take(LOOK_VALUES_MAX).collect();
+            let matching = seen.iter().filter(|key| pattern.matches(key.as_str()));
+            keys.extend(
+                matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
+            );
+            (keys, seen.get(LOOK_VALUES_MAX - 1).map(Key::to_string))
+        };
+        (keys, next) = engine.look(look).await?;
+        yield_now().await;
+    }
+    let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
+    keys.truncate(limit);
+    Ok(Reply(Keys { keys, next }))
 }
 
 pub(super) fn parse_pattern(text: &str) -> Result<Pattern, Failure> {

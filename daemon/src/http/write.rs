@@ -1,7 +1,7 @@
 //! Writing.
 
 use super::read::{in_command, nearest, parse_field, some_keys, token};
-use super::{Answered, Daemon, Reply, Text};
+use super::{Answered, Daemon, Reply, Text, offload};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
 use crate::observe::cell_kind;
@@ -19,10 +19,17 @@ use std::time::Duration;
 
 /// How long a wait for other members lasts, unless the client says.
 const WAIT_WITHIN: Duration = Duration::from_secs(10);
+/// Bytes of small operations that take about half a millisecond to parse.
+const LARGE_BODY_BYTES: usize = 8 * 1024;
 
 pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteReply> {
-    let request = WriteRequest::from_json(&body)?;
-    let (ops, asked) = operations(request.ops)?;
+    let is_large = body.len() > LARGE_BODY_BYTES;
+    let parse = move || {
+        let mut request = WriteRequest::from_json(&body)?;
+        operations(std::mem::take(&mut request.ops)).map(|ops| (ops, request, body))
+    };
+    // The body keeps its room until the request is answered.
+    let ((ops, asked), request, _body) = offload(is_large, parse).await??;
     let engine = daemon.running().await?;
     engine.is_member()?;
     let timeout = request.timeout_ms.map_or(WAIT_WITHIN, Duration::from_millis);
