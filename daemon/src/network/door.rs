@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
@@ -343,15 +343,30 @@ impl Shared {
     }
 }
 
+/// Starts a dial.
+pub(super) fn connect(
+    transport: &Weak<Mutex<Boxed<Muxed>>>,
+    to: Multiaddr,
+    opts: DialOpts,
+) -> Result<BoxFuture<'static, io::Result<Muxed>>, DialFailure> {
+    let transport =
+        transport.upgrade().ok_or_else(|| DialFailure::Other("the network has stopped".into()))?;
+    lock(&transport).dial(to, opts).map_err(|error| match error {
+        TransportError::Other(error) => error.into(),
+        TransportError::MultiaddrNotSupported(to) => DialFailure::Other(format!("no transport for {to}")),
+    })
+}
+
 /// The transport that the swarm uses.
 pub(super) struct Door {
-    bare: Boxed<Muxed>,
+    /// Shared with the dials, which use it when their turn comes. Most never do, and a QUIC dial allocates 3 MB at once.
+    bare: Arc<Mutex<Boxed<Muxed>>>,
     shared: Arc<Shared>,
 }
 
 impl Door {
     pub(super) fn new(bare: Boxed<Muxed>, shared: Arc<Shared>) -> Self {
-        Door { bare, shared }
+        Door { bare: Arc::new(Mutex::new(bare)), shared }
     }
 }
 
@@ -362,11 +377,11 @@ impl Transport for Door {
     type Dial = BoxFuture<'static, Result<Muxed, DoorError>>;
 
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<DoorError>> {
-        self.bare.listen_on(id, addr).map_err(|error| error.map(DoorError::Listen))
+        lock(&self.bare).listen_on(id, addr).map_err(|error| error.map(DoorError::Listen))
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.bare.remove_listener(id)
+        lock(&self.bare).remove_listener(id)
     }
 
     fn dial(&mut self, addr: Multiaddr, mut opts: DialOpts) -> Result<Self::Dial, TransportError<DoorError>> {
@@ -374,10 +389,7 @@ impl Transport for Door {
         // the same ports would be one connection with two diallers and no listener.
         let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
         opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
-        let connect = self
-            .bare
-            .dial(addr.clone(), opts)
-            .map_err(|error| error.map(|io| DialFailure::from(io).into()))?;
+        let bare = Arc::downgrade(&self.bare);
         let turn = self.shared.plans.turn(&addr);
         let shared = self.shared.clone();
         Ok(async move {
@@ -386,7 +398,7 @@ impl Transport for Door {
                 if let Some(peer) = expected.as_ref().and_then(to_node) {
                     shared.pass(&peer).await;
                 }
-                let (peer, muxer) = connect.await?;
+                let (peer, muxer) = connect(&bare, addr.clone(), opts)?.await?;
                 shared.introduce(expected, peer, muxer, addr).await
             };
             let limit = Duration::from_millis(DIAL_MS_MAX);
@@ -397,10 +409,10 @@ impl Transport for Door {
     }
 
     fn poll(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, DoorError>> {
-        let event = std::task::ready!(Pin::new(&mut self.bare).poll(cx));
+        let event = std::task::ready!(Pin::new(&mut *lock(&self.bare)).poll(cx));
         Poll::Ready(match event {
             TransportEvent::Incoming { listener_id, upgrade, local_addr, send_back_addr } => {
                 let (shared, from) = (self.shared.clone(), send_back_addr.clone());

@@ -5,7 +5,7 @@
 use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
 use super::dialling::{in_order, most_telling};
-use super::door::bare;
+use super::door::{bare, connect};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
@@ -15,8 +15,9 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use libp2p::core::Endpoint;
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
-use libp2p::core::transport::{DialOpts, PortUse, Transport};
+use libp2p::core::transport::{DialOpts, PortUse};
 use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -106,16 +107,16 @@ async fn first_answer<'a, T>(
     limit: Duration,
     ask: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
-    let mut transport = bare(keypair)?;
+    let transport = Arc::new(Mutex::new(bare(keypair)?));
     let mut tries = FuturesUnordered::new();
     for (rank, address) in in_order(addresses, &[]).into_iter().enumerate() {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-        let Ok(connect) = transport.dial(to_multiaddr(&address), opts) else { continue };
-        let ask = &ask;
+        let (ask, transport) = (&ask, Arc::downgrade(&transport));
         tries.push(async move {
             sleep(Duration::from_millis(DIAL_STAGGER_MS * rank as u64)).await;
             let answer = async {
-                let (peer, muxer) = connect.await.map_err(DialFailure::from)?;
+                let (peer, muxer) =
+                    connect(&transport, to_multiaddr(&address), opts)?.await.map_err(DialFailure::from)?;
                 let other_key = || DialFailure::Other("its key is of another kind".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
                 ask(node, muxer).await
