@@ -271,6 +271,10 @@ impl<'de> Deserialize<'de> for Cell {
             removals: Removals,
         }
         let Raw { items, removals } = Raw::deserialize(deserializer)?;
+        // No removal can name such a dot, so the key could never be written again.
+        if items.keys().any(|dot| dot.counter == 0) {
+            return Err(serde::de::Error::custom("a dot has the counter 0"));
+        }
         let mut cell = Cell { items, removals };
         cell.drop_removed();
         for (dot, item) in &mut cell.items {

@@ -164,6 +164,14 @@ fn later_writes_replace_the_removals_that_they_have_seen() {
     assert_eq!(after(&all, &[&last]), last);
 }
 
+#[test]
+fn an_item_that_no_removal_can_name_is_refused() {
+    for counter in [0, 1] {
+        let bytes = codec::encode(&change(&Cell::new(), &Edit::Add(value("a")), 1, counter));
+        assert_eq!(codec::decode::<1_000, Cell>(&bytes).is_ok(), counter > 0);
+    }
+}
+
 /// Prints the size of a set: `cargo test -p chinwag-dht weight -- --nocapture`.
 #[test]
 fn the_weight_of_a_set_covers_its_encoding() {
