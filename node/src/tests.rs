@@ -187,6 +187,11 @@ impl chinwag_world::World for World {
         match output {
             Output::Send { to, lane, bytes, .. } => {
                 assert!(bytes.len() <= lane.frame_bytes_max(), "{lane:?}: {} bytes", bytes.len());
+                let may_be_signed = match wire::decode(lane, &bytes).unwrap() {
+                    wire::Frame::Gossip(message) => ["push", "chunk", "relay"].contains(&message.name()),
+                    frame => matches!(frame, wire::Frame::Dht(_)),
+                };
+                assert_eq!(wire::may_be_signed(&bytes), may_be_signed);
                 if self.links.contains(&(id, to)) {
                     let to = self.hosts.host_of(&to).unwrap();
                     self.hosts.put(self.now() + LATENCY, to, (id, lane, bytes));
@@ -314,7 +319,7 @@ fn a_forged_bundle_is_the_fault_of_its_sender() {
     let genuine = wire::encode(&wire::Frame::Gossip(chinwag_gossip::Message::Relay {
         bundles: vec![world.signed(other, entry.clone())],
     }));
-    assert_ne!(genuine[1], wire::MEMBERSHIP_TAG, "it would be checked ahead");
+    assert!(wire::may_be_signed(&genuine), "it would be checked ahead");
     let mut changed = genuine.clone();
     *changed.iter_mut().rev().find(|byte| **byte == b'v').unwrap() = b'w';
     let elsewhere = Signer::new(Keypair::from_secret([3; 32]), OverlayId::from_bytes([7; 16]));

@@ -38,9 +38,6 @@ pub(crate) const GOSSIP_SLOT: u8 = 0;
 /// The slot of the DHT's frames.
 pub(crate) const DHT_SLOT: u8 = 1;
 
-/// The byte after the version in frames of membership. The others may contain signatures of authors.
-pub(crate) const MEMBERSHIP_TAG: u8 = 0;
-
 /// The version byte of every frame.
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -53,11 +50,21 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
 /// finds them in the verifier's memory.
 pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) {
     if lane != Lane::Probe
-        && bytes.get(1) != Some(&MEMBERSHIP_TAG)
+        && may_be_signed(bytes)
         && let Ok(frame) = decode(lane, bytes)
     {
         frame.is_genuine(verifier, overlay);
     }
+}
+
+/// Whether an encoded frame is of a kind that carries signatures of authors, by the indices of its variants.
+pub(crate) fn may_be_signed(bytes: &[u8]) -> bool {
+    const GOSSIP: u8 = 1;
+    const DHT: u8 = 2;
+    const PUSH: u8 = 0;
+    const CHUNK: u8 = 8;
+    const RELAY: u8 = 16;
+    matches!(bytes, [_, GOSSIP, PUSH | CHUNK | RELAY, ..] | [_, DHT, ..])
 }
 
 /// Decodes a frame received on `lane`.

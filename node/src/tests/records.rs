@@ -17,7 +17,7 @@ impl World {
     /// `from` sends a message of the DHT to `to`.
     fn send_record(&mut self, to: NodeId, from: NodeId, message: Message) {
         let bytes = wire::encode(&wire::Frame::Dht(message));
-        assert_ne!(bytes[1], wire::MEMBERSHIP_TAG, "it would be checked ahead");
+        assert!(wire::may_be_signed(&bytes), "it would be checked ahead");
         self.give(to, Input::Frame { from, lane: Lane::Bulk, bytes });
     }
 
