@@ -154,7 +154,8 @@ impl Membership {
             .routes
             .retain(|peer| self.mesh.connections.contains_key(peer) || self.view.get(peer).is_some());
         self.mesh.wanted.retain(|_, wanted| now.since(*wanted) < UNUSED_MAX);
-        if !self.mesh.partial {
+        // The reports of a reach call return over any connection.
+        if !self.mesh.partial || !self.calls.is_empty() {
             return;
         }
         let ours = self.unused(now, MEETING).filter(|(_, connection)| connection.dialled);

@@ -188,3 +188,21 @@ fn many_join_through_one_seed() {
     assert!(rate <= 200, "{rate} bytes a node and second");
     assert!((0..128).all(|n| network.accusations(n).is_empty()));
 }
+
+/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost with both of its paths.
+#[test]
+fn unused_connections_stay_open_during_a_reach_call() {
+    let mut network = Network::new(Profile::Lan, 4);
+    network.config.mesh_max = 5;
+    let mut network = network.grow(32, s(30));
+    let peer = (1..32).map(|n| network.id(n)).find(|id| !network.membership(0).is_connected(id)).unwrap();
+    network.handle(0, Input::Wanted { peer });
+    network.run(s(59));
+    for request in (0..6).map(chinwag_base::RequestId) {
+        network.handle(1, Input::Reach { request });
+        network.run(s(4));
+        assert!(network.membership(0).is_connected(&peer));
+    }
+    network.run(s(30));
+    assert!(!network.membership(0).is_connected(&peer));
+}
