@@ -21,6 +21,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
+/// Delays before further attempts. An inviter resets connections while its admission queue is full.
+const RETRY_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
+
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same key gets its
 /// grant on the next attempt, as long as the invite hasn't expired.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +57,18 @@ pub struct Redeemed {
 /// See [`RedeemError`].
 pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
     let ask = |inviter, muxer| show(keypair, invite, inviter, muxer).boxed();
-    let ((grant, inviter), address) = first_answer(keypair, &invite.addresses, limit, ask).await?;
+    let attempts = async {
+        let mut delays = RETRY_AFTER_MS.into_iter();
+        loop {
+            match (first_answer(keypair, &invite.addresses, limit, ask).await, delays.next()) {
+                (Err(RedeemError::Failed(DialFailure::Reset)), Some(ms)) => {
+                    sleep(Duration::from_millis(ms)).await
+                }
+                (answer, _) => return answer,
+            }
+        }
+    };
+    let ((grant, inviter), address) = timeout(limit, attempts).await.map_err(|_| DialFailure::TimedOut)??;
     Ok(Redeemed { grant, inviter, address })
 }
 

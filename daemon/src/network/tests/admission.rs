@@ -150,3 +150,12 @@ async fn an_inviter_without_a_grant_of_its_own_gives_nothing() {
     let result = redeem(&key(2), &invite(&inviter, 5), PATIENCE).await;
     assert!(matches!(result, Err(RedeemError::Invalid(GrantError::Borrowed))), "{result:?}");
 }
+
+#[tokio::test]
+async fn a_joiner_tries_again_while_the_admission_queue_is_full() {
+    let inviter = Node::start(1, &[TCP]).await;
+    inviter.book.invite(secret(5), NOW.plus_ms(HOUR_MS));
+    let connect = |_| std::net::TcpStream::connect(inviter.addresses[0].socket).unwrap();
+    let _others: Vec<_> = (0..chinwag_base::limits::ADMISSIONS_MAX).map(connect).collect();
+    assert_eq!(redeem(&key(2), &invite(&inviter, 5), PATIENCE).await.unwrap().inviter, inviter.id);
+}
