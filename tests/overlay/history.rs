@@ -87,7 +87,14 @@ impl History {
     pub(crate) fn violations(&self, state: &BTreeMap<String, Content>) -> Vec<String> {
         let mut wrong = Vec::new();
         wrong.extend(self.registers.iter().filter_map(|(key, writes)| wrong_register(key, writes, state)));
-        wrong.extend(self.elements.iter().filter_map(|(at, touches)| wrong_element(at, touches, state)));
+        let mut read = BTreeMap::new();
+        for (at, touches) in &self.elements {
+            wrong.extend(wrong_element(
+                at,
+                touches,
+                read.entry(&at.0).or_insert_with(|| members(&at.0, state)),
+            ));
+        }
         wrong.extend(self.increments.iter().filter_map(|(key, by)| wrong_counter(key, by, state)));
         let sets = self.elements.keys().map(|(key, _)| key);
         let known: BTreeSet<&String> =
@@ -132,11 +139,11 @@ fn members<'a>(key: &str, state: &'a BTreeMap<String, Content>) -> Result<BTreeS
 fn wrong_element(
     (key, element): &(String, String),
     touches: &[(Touch, Answer)],
-    state: &BTreeMap<String, Content>,
+    members: &Result<BTreeSet<&str>, String>,
 ) -> Option<String> {
-    let there = match members(key, state) {
+    let there = match members {
         Ok(members) => members.contains(element.as_str()),
-        Err(why) => return Some(why),
+        Err(why) => return Some(why.clone()),
     };
     let last = touches.iter().rposition(|(_, answer)| *answer == Answer::Acknowledged);
     let settled = last.is_some_and(|last| touches[last].0 == Touch::Add);
