@@ -181,20 +181,38 @@ fn wrong_counter(key: &str, by: &[(i64, Answer)], state: &BTreeMap<String, Conte
     };
     let of = |wanted| by.iter().filter(move |(_, answer)| *answer == wanted).map(|(by, _)| i128::from(*by));
     let acknowledged: i128 = of(Answer::Acknowledged).sum();
-    let mut possible = BTreeSet::from([acknowledged]);
-    for by in of(Answer::None) {
-        possible.extend(possible.clone().into_iter().map(|sum| sum + by));
+    let unanswered: Vec<i128> = of(Answer::None).collect();
+    (!is_subset_sum(read - acknowledged, &unanswered))
+        .then(|| format!("{key}: read {read}, acknowledged {acknowledged}, unanswered {unanswered:?}"))
+}
+
+/// Whether some of these small numbers add up to `sum`.
+fn is_subset_sum(sum: i128, numbers: &[i128]) -> bool {
+    let least: i128 = numbers.iter().filter(|n| **n < 0).sum();
+    // Bit n is set if `least + n` is a sum. Leaving a negative number out adds its absolute value.
+    let mut sums = vec![1_u64];
+    for step in numbers.iter().map(|n| n.unsigned_abs() as usize) {
+        let before = sums.clone();
+        sums.resize(before.len() + step / 64 + 1, 0);
+        for (at, word) in (step / 64..).zip(before) {
+            let shifted = u128::from(word) << (step % 64);
+            sums[at] |= shifted as u64;
+            sums[at + 1] |= (shifted >> 64) as u64;
+        }
     }
-    (!possible.contains(&read)).then(|| {
-        let unanswered: Vec<i128> = of(Answer::None).collect();
-        format!("{key}: read {read}, acknowledged {acknowledged}, unanswered {unanswered:?}")
-    })
+    usize::try_from(sum - least).is_ok_and(|n| sums.get(n / 64).is_some_and(|word| word >> (n % 64) & 1 == 1))
 }
 
 /// Tests that the checkers reject invalid histories.
 #[cfg(test)]
 mod checked {
     use super::*;
+
+    #[test]
+    fn exactly_the_sums_of_subsets_are_possible() {
+        let sums: Vec<i128> = (-999..999).filter(|sum| is_subset_sum(*sum, &[63, -130, 0, 64])).collect();
+        assert_eq!(sums, [-130, -67, -66, -3, 0, 63, 64, 127]);
+    }
     use crate::harness::register;
     use chinwag_api::Count;
 
