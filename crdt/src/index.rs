@@ -2,7 +2,7 @@
 //!
 //! A cell's id is eight bytes of its digest, which covers its key and all live content. Two sets of ids are compared
 //! with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The sketch is built when it
-//! is first needed or the state is large, and from then on updated with each change.
+//! is first needed, or the state is large or read from disk, and from then on updated with each change.
 //!
 //! Two cells with equal ids are treated as equal. That happens by chance once in 2^64, and then the state digests
 //! reveal it.

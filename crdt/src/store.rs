@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
 
-/// Cells up to which the sketch is built on demand, within a millisecond.
+/// Cells up to which the sketch is built on demand. With more, that would hold the driver too long.
 const UNSKETCHED_CELLS_MAX: usize = 2_048;
 
 /// The cells of a replica.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// How long a wait for other members lasts, unless the client says.
 const WAIT_WITHIN: Duration = Duration::from_secs(10);
-/// Bytes of small operations that take about half a millisecond to parse.
+/// A larger body, such as a few hundred small operations, is parsed on another thread.
 const LARGE_BODY_BYTES: usize = 8 * 1024;
 
 pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteReply> {

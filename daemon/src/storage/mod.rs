@@ -176,7 +176,7 @@ fn sum_of(generation: Generation) -> u64 {
 }
 
 impl Store {
-    /// Reads the replicated state, about a million keys a second, and moves its bad rows to the quarantine. It must precede
+    /// Reads the replicated state, and moves its bad rows to the quarantine. It must precede
     /// the first commit.
     ///
     /// # Errors
