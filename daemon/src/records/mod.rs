@@ -48,7 +48,7 @@ const FORMAT: u64 = 2;
 const FORMAT_OLDEST: u64 = 1;
 /// What redb may keep in memory, where its own choice is a gigabyte. The index is in memory already, and a blob that is read
 /// twice is in the system's page cache: what is left are the pages on the way to them.
-const CACHE_BYTES: Option<usize> = Some(4 * 1024 * 1024);
+const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Open records and what was in them.
 #[derive(Debug)]

@@ -54,23 +54,19 @@ impl Drop for SafeDatabase {
 }
 
 /// Opens the database at `path`, making it if it is not there; says whether it is new. `cache_bytes` is what redb may keep
-/// in memory, its own choice without it.
+/// in memory.
 ///
 /// # Errors
 /// If it cannot be read, is no such database, or has a format that is not among `formats`. It is left as it is.
 pub(crate) fn open_database(
     path: &Path,
-    cache_bytes: Option<usize>,
+    cache_bytes: usize,
     formats: RangeInclusive<u64>,
 ) -> Result<(SafeDatabase, bool), Failure> {
     let file = open_private(path).map_err(|e| unreadable(path, &e.to_string()))?;
     let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
     let create = || -> Result<Database, redb::DatabaseError> {
-        let mut builder = redb::Builder::new();
-        if let Some(bytes) = cache_bytes {
-            builder.set_cache_size(bytes);
-        }
-        builder.create_with_backend(FileBackend::new(file)?)
+        redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
     let db = SafeDatabase::from(guarded(path, || Ok(create()?))?);
     check_format(&db, path, formats)?;

@@ -78,7 +78,7 @@ const FORMAT: u64 = 5;
 /// The oldest version that is brought up to it.
 const FORMAT_OLDEST: u64 = 1;
 /// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
-const CACHE_BYTES: Option<usize> = Some(32 * 1024 * 1024);
+const CACHE_BYTES: usize = 32 * 1024 * 1024;
 
 /// An open store and what was in it, except for the replicated state: see [`Store::load`].
 #[derive(Debug)]
