@@ -8,6 +8,7 @@ mod arrows;
 mod purity;
 mod rooms;
 mod tidiness;
+mod tracked;
 mod tree;
 
 use std::path::{Path, PathBuf};

@@ -9,6 +9,9 @@ use tempfile::TempDir;
 /// The in-memory file system of Linux.
 const MEMORY: &str = "/dev/shm";
 
+/// Ignored by git, so the keys and databases of an interrupted run can't be committed.
+const DISK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/scratch");
+
 /// The type of file system, which determines the cost of `fsync`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -20,7 +23,7 @@ pub enum Store {
 }
 
 /// Creates a temporary directory that is deleted when this is dropped. It is created in `dir`, if given; otherwise in
-/// memory, or for [`Store::Disk`] in the working directory, because `/tmp` is in memory on many machines. Its path may
+/// memory, or for [`Store::Disk`] under `target/`, because `/tmp` is in memory on many machines. Its path may
 /// be too long for sockets.
 ///
 /// # Errors
@@ -29,7 +32,10 @@ pub fn directory(store: Store, dir: Option<&Path>) -> Result<TempDir> {
     let parent = match (dir, store) {
         (Some(dir), _) => dir.to_owned(),
         (None, Store::Memory) => PathBuf::from(MEMORY),
-        (None, Store::Disk) => std::env::current_dir().context("cannot tell the working directory")?,
+        (None, Store::Disk) => {
+            std::fs::create_dir_all(DISK).with_context(|| format!("cannot create {DISK}"))?;
+            PathBuf::from(DISK)
+        }
     };
     let made = tempfile::Builder::new().prefix("cw-bench-").tempdir_in(&parent);
     made.with_context(|| format!("cannot make a directory in {}; try: --dir DIR", parent.display()))

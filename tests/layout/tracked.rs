@@ -1,0 +1,56 @@
+//! Files that must not be committed: keys, databases, large files and unknown top-level entries.
+
+use crate::{root, shown, tree};
+use std::process::Command;
+
+const FILE_BYTES_MAX: usize = 500_000;
+
+const TOP_LEVEL: &str = ".cargo .ci .dockerignore .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md \
+    Cargo.lock Cargo.toml Dockerfile LICENSE-APACHE LICENSE-MIT README.md SECURITY.md api base cli clippy.toml \
+    compose.yaml crdt daemon deny.toml dht docs examples gossip membership node packaging rustfmt.toml tests verify";
+
+/// The paths in git's index, or all files of a source archive.
+fn tracked() -> Vec<String> {
+    match Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output() {
+        Ok(output) if output.status.success() && !output.stdout.is_empty() => {
+            String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(str::to_owned).collect()
+        }
+        _ => tree::files(&root()).iter().map(|path| shown(path)).collect(),
+    }
+}
+
+/// Why a file must not be committed.
+fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
+    let ends_in = |endings: &[&str]| endings.iter().any(|ending| path.ends_with(ending));
+    let top = path.split('/').next();
+    if ends_in(&[".key", ".pem"]) {
+        Some("a key")
+    } else if ends_in(&[".redb", ".journal", ".db", ".sqlite"]) || content.starts_with(b"redb\x1a") {
+        Some("a database")
+    } else if content.len() > FILE_BYTES_MAX {
+        Some("larger than 500 kB")
+    } else if !TOP_LEVEL.split(' ').any(|known| Some(known) == top) {
+        Some("an unknown top-level entry")
+    } else {
+        None
+    }
+}
+
+#[test]
+fn repository_tracks_only_sources() {
+    for path in tracked() {
+        // A deleted file stays in the index until the deletion is staged.
+        let content = std::fs::read(root().join(&path)).unwrap_or_default();
+        assert_eq!(violation(&path, &content), None, "{path}");
+    }
+}
+
+#[test]
+fn keys_databases_large_files_and_unknown_entries_are_refused() {
+    assert_eq!(violation("base/src/key.rs", &[0; FILE_BYTES_MAX]), None);
+    assert_eq!(violation("tests/identity.key", b""), Some("a key"));
+    assert_eq!(violation("tests/store.redb", b""), Some("a database"));
+    assert_eq!(violation("tests/renamed", b"redb\x1a\x0a"), Some("a database"));
+    assert_eq!(violation("docs/a.png", &[0; FILE_BYTES_MAX + 1]), Some("larger than 500 kB"));
+    assert_eq!(violation("scratch/history", b""), Some("an unknown top-level entry"));
+}
