@@ -1,8 +1,7 @@
 //! The rights of an overlay's members: grants, and evictions.
 
-use chinwag_base::{NodeId, Pattern, Role};
+use chinwag_base::{NodeId, Role};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 
 /// `GET /v1/grants`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,9 +19,6 @@ pub struct GrantRow {
     pub id: NodeId,
     /// Its role; null if it is evicted.
     pub role: Option<Role>,
-    /// Patterns of the only keys that a member may write. Without any, it may write all.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub may_write: BTreeSet<Pattern>,
     /// Appointments between the overlay's root and this admin, 1 for the founder; null if it is no admin. An admin can evict all
     /// members but the admins with the same rank or a smaller one.
     pub rank: Option<usize>,
@@ -42,9 +38,6 @@ pub struct GrantRequest {
     pub member: String,
     /// Its new role. A grant never takes rights away.
     pub role: Role,
-    /// Patterns of the only keys that a member may write. Without any, it may write all.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub may_write: BTreeSet<Pattern>,
     /// For how long it is a member from now on; for ever if this is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,

@@ -1,8 +1,7 @@
 //! Making, inviting to, joining and leaving an overlay.
 
-use chinwag_base::{Address, NodeId, OverlayId, OverlayName, Pattern, Role};
+use chinwag_base::{Address, NodeId, OverlayId, OverlayName, Role};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 
 /// An overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,9 +49,6 @@ pub struct InviteRequest {
     /// As what they join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// Patterns of the only keys that a member may write. Without any, it may write all.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub may_write: BTreeSet<Pattern>,
     /// For how long each is a member after the invite has ended; for ever if this is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
@@ -69,9 +65,6 @@ pub struct InviteReply {
     pub uses: u32,
     /// As what they join.
     pub role: Role,
-    /// Patterns of the only keys that a member may write. Without any, it may write all.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub may_write: BTreeSet<Pattern>,
     /// For how long each is a member after that; left out if for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,

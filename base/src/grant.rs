@@ -12,7 +12,7 @@
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
 use crate::limits::RANK_MAX;
 use crate::name::Name;
-use crate::rights::{Rights, Role};
+use crate::role::Role;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -21,16 +21,9 @@ use serde::{Deserialize, Serialize};
 struct Terms {
     overlay: OverlayId,
     node: NodeId,
-    rights: Rights,
-    /// The end as [`encode_end`] writes it. The first versions gave every grant an end; those are ignored.
-    not_after: WallTime,
-}
-
-/// Set in every end that counts. The first versions wrote ends without it, a year after the signature.
-const COUNTS: u64 = 1 << 63;
-
-fn encode_end(until: Option<WallTime>) -> WallTime {
-    WallTime::from_unix_ms(until.map_or(u64::MAX, |until| until.unix_ms() | COUNTS))
+    role: Role,
+    /// The end of a guest's grant.
+    until: Option<WallTime>,
 }
 
 impl Terms {
@@ -38,8 +31,8 @@ impl Terms {
         let mut bytes = b"chinwag grant 1\0".to_vec();
         bytes.extend_from_slice(self.overlay.as_bytes());
         bytes.extend_from_slice(self.node.as_bytes());
-        bytes.extend_from_slice(&self.rights.to_signed_bytes());
-        bytes.extend_from_slice(&self.not_after.unix_ms().to_be_bytes());
+        bytes.push(self.role as u8);
+        bytes.extend(self.until.into_iter().flat_map(|until| until.unix_ms().to_be_bytes()));
         bytes
     }
 }
@@ -80,13 +73,8 @@ pub enum GrantError {
 
 impl Grant {
     /// A grant signed by the overlay's root key.
-    pub fn by_root(root: &Keypair, node: NodeId, rights: impl Into<Rights>) -> Self {
-        let terms = Terms {
-            overlay: OverlayId::of_root(&root.id()),
-            node,
-            rights: rights.into(),
-            not_after: encode_end(None),
-        };
+    pub fn by_root(root: &Keypair, node: NodeId, role: Role) -> Self {
+        let terms = Terms { overlay: OverlayId::of_root(&root.id()), node, role, until: None };
         let signature = root.sign(&terms.to_signed_bytes());
         Grant { signed: Signed { terms, signature }, admins: Vec::new(), root: root.id() }
     }
@@ -101,14 +89,13 @@ impl Grant {
         admin: &Keypair,
         own: &Grant,
         node: NodeId,
-        rights: impl Into<Rights>,
+        role: Role,
         until: Option<WallTime>,
     ) -> Result<Self, GrantError> {
         if own.role() != Role::Admin || own.node() != admin.id() {
             return Err(GrantError::Forged);
         }
-        let terms =
-            Terms { overlay: own.overlay(), node, rights: rights.into(), not_after: encode_end(until) };
+        let terms = Terms { overlay: own.overlay(), node, role, until };
         let signature = admin.sign(&terms.to_signed_bytes());
         let admins = [&own.signed].into_iter().chain(&own.admins).cloned().collect();
         let grant = Grant { signed: Signed { terms, signature }, admins, root: own.root };
@@ -128,14 +115,9 @@ impl Grant {
         self.signed.terms.node
     }
 
-    /// The node's rights.
-    pub fn rights(&self) -> &Rights {
-        &self.signed.terms.rights
-    }
-
     /// The node's role.
     pub fn role(&self) -> Role {
-        self.rights().role()
+        self.signed.terms.role
     }
 
     /// Whether the root signed this grant itself.
@@ -150,9 +132,7 @@ impl Grant {
 
     /// When the grant ends; `None` if it doesn't.
     pub fn until(&self) -> Option<WallTime> {
-        let ms = self.signed.terms.not_after.unix_ms();
-        let counts = self.role() != Role::Admin && ms & COUNTS != 0 && ms != u64::MAX;
-        counts.then(|| WallTime::from_unix_ms(ms & !COUNTS))
+        self.signed.terms.until.filter(|_| self.role() != Role::Admin)
     }
 
     /// The admins behind this grant, from the one that the root appointed down to its signer, and its subject if that is an
@@ -178,7 +158,7 @@ impl Grant {
         }
         let mut signer = self.root;
         for Signed { terms, signature } in self.admins.iter().rev() {
-            let may_sign = terms.overlay == overlay && terms.rights == Rights::Admin;
+            let may_sign = terms.overlay == overlay && terms.role == Role::Admin;
             if !may_sign || !signer.verify(&terms.to_signed_bytes(), signature) {
                 return Err(GrantError::Forged);
             }
@@ -192,8 +172,8 @@ impl Grant {
 
     /// Upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
-        const SIGNED: usize = 16 + 32 + 1 + 9 + 64;
-        SIGNED * (1 + self.admins.len()) + self.rights().weight() + 32 + 1
+        const SIGNED: usize = 16 + 32 + 1 + 10 + 64;
+        SIGNED * (1 + self.admins.len()) + 32 + 1
     }
 }
 
@@ -331,7 +311,7 @@ mod tests {
 
         // Promotion of oneself.
         let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member, None).unwrap();
-        forged.signed.terms.rights = Rights::Admin;
+        forged.signed.terms.role = Role::Admin;
         assert_eq!(forged.verify(overlay, eve.id()), Err(GrantError::Forged));
 
         // Another root that claims the overlay's id.
@@ -391,24 +371,5 @@ mod tests {
         ] {
             assert_eq!(forged.verify(overlay), Err(GrantError::Forged));
         }
-    }
-
-    /// A member's grant, signed by an admin. Both were made in October 2024 by a version that gave grants an end after a year.
-    const ENDED: &str = "e923c95dc3a05c850b3aec189c4700cad3d577c4e7358eda21815e293ac37ec2e2033b4b9034fe940aa6555f4ca7c68a01fd\
-        d4922ec7990100001e7e7617b73e75f0033491fd50315090fa9df78ab2f00b54ab8a2d23ef86f9a1fdb791d3691bc66c3cab\
-        58c35ab70933e8f03b97b436b1bed549ec75ffae650001e923c95dc3a05c850b3aec189c4700ca4faad21d398fac3757e32d\
-        d2cc3a295798ead70ee114856956c452147ba2e96702fdd4922ec79901000046190c37a07b86958bc707d1caf395dc1f2d6a\
-        b825279a74d126f5e01934931ea6188844b769e7eb0b13fb3d260fc6fe4d78e727315775d4bcdd717d0e32ba095d930bb975\
-        49a7bad5ed328c96564a37f58e58091ce66eca1474332a8d304659";
-
-    #[test]
-    fn a_grant_that_ended_by_an_earlier_versions_rules_still_admits() {
-        let byte = |at| u8::from_str_radix(&ENDED[at..at + 2], 16).unwrap();
-        let bytes: Vec<u8> = (0..ENDED.len()).step_by(2).map(byte).collect();
-        let grant: Grant = codec::decode::<1024, _>(&bytes).unwrap();
-        assert_eq!(grant.signed.terms.not_after, WallTime::from_unix_ms(1_759_983_342_292));
-        assert_eq!(grant.verify(grant.overlay(), grant.node()), Ok(Role::Member));
-        assert_eq!(grant.until(), None);
-        assert_eq!(codec::encode(&grant), bytes, "its signature covers the end, so that stays");
     }
 }

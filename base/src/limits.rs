@@ -104,10 +104,6 @@ pub const RANK_MAX: usize = 8;
 /// How far ahead of a writer's known writes another member may claim to have seen one: 2^31. A returning member is never that
 /// far behind, and a writer that has to skip counters has room for four billion such claims.
 pub const AHEAD_MAX: u64 = 1 << 31;
-/// Patterns in one grant: the keys that a limited member may write.
-pub const GRANT_PATTERNS_MAX: usize = 8;
-/// Bytes of these patterns. A member's record, with its grant, should fit a probe frame.
-pub const GRANT_PATTERNS_BYTES_MAX: usize = 256;
 /// Evictions, and grants that replace those of an evicted admin: one for each member, and as many evictions.
 pub const ROLL_NOTICES_MAX: usize = 2 * MEMBERS_MAX;
 /// Notices of the roll in one frame. Each takes up to nine signatures to check, and the driver checks them.

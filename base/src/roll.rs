@@ -191,7 +191,7 @@ impl Roll {
     pub fn grant<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, &'a Eviction> {
         let worth = |grant: &&Grant| {
             let until = grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX));
-            (grant.rights().worth(), until, Reverse(grant.admins().count()))
+            (grant.role(), until, Reverse(grant.admins().count()))
         };
         let others = self.notices().filter_map(|notice| match &**notice {
             Notice::Grant(grant) if grant.node() == shown.node() => Some(grant),
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
     use crate::identity::Keypair;
     use crate::name::Name;
-    use crate::rights::Role;
+    use crate::role::Role;
 
     const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 

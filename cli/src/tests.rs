@@ -734,7 +734,6 @@ async fn an_invite_is_a_command_to_type() {
         overlay,
         uses: 1,
         role: chinwag_base::Role::Member,
-        may_write: Default::default(),
         for_s: None,
         expires_unix_ms: 1,
         expires_in_s: 600,

@@ -4,7 +4,7 @@ use crate::clock;
 use crate::lock;
 use crate::network::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::storage::{Offer, Redeemed, Shown, Storage};
-use chinwag_base::{Eviction, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Rights, Roll, WallTime};
+use chinwag_base::{Eviction, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
@@ -60,10 +60,10 @@ impl Door {
     pub(crate) fn issue(
         &self,
         node: NodeId,
-        rights: Rights,
+        role: Role,
         until: Option<WallTime>,
     ) -> Result<Grant, GrantError> {
-        Grant::by_admin(&self.keypair, &self.grant(), node, rights, until)
+        Grant::by_admin(&self.keypair, &self.grant(), node, role, until)
     }
 }
 
@@ -95,7 +95,7 @@ impl Admission for Door {
                 let admitted = admitted.and_then(|_| match self.judge(&grant) {
                     Err(_) => Err(RefusalReason::Revoked),
                     Ok(grant) if has_ended(&grant) => Err(RefusalReason::Expired),
-                    Ok(counting) => Ok(Admitted::Member(Box::new(grant.clone()), counting.rights().clone())),
+                    Ok(counting) => Ok(Admitted::Member(Box::new(grant.clone()), counting.role())),
                 });
                 return std::future::ready(admitted).boxed();
             }
@@ -114,10 +114,10 @@ impl Admission for Door {
                 RefusalReason::Busy
             })?;
             match redeemed {
-                Redeemed::Admitted(Offer { rights, for_ms }, end, proof) => {
+                Redeemed::Admitted(Offer { role, for_ms }, end, proof) => {
                     // From the invite's end on: a guest that redeems it again gains nothing.
                     let until = for_ms.map(|ms| end.plus_ms(ms));
-                    let grant = door.issue(peer, rights, until).map_err(|_| RefusalReason::NotGranted)?;
+                    let grant = door.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
                     Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))
                 }
                 Redeemed::Unknown => Err(RefusalReason::InviteUnknown),

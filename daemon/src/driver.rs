@@ -326,9 +326,9 @@ impl Driver {
                     }
                 }
             }
-            Happening::Connected { peer, path, grant, rights } => {
+            Happening::Connected { peer, path, grant, role } => {
                 self.log_path("connection.opened", peer, path);
-                self.handle(now, Input::Connected { peer, rights });
+                self.handle(now, Input::Connected { peer, role });
                 self.take_path(now, peer, path);
                 self.turn.shown.insert(peer, grant);
                 // It was admitted before the lanes were open, and may be evicted since.

@@ -212,9 +212,9 @@ impl Observer {
                     .with("unverified", *unverified)
             }
             Membership::Left { id, .. } => Row::new(Level::Info, "member.left").with("name", self.name(id)),
-            Membership::Granted { name, rights, .. } => Row::new(Level::Info, "member.granted")
+            Membership::Granted { name, role, .. } => Row::new(Level::Info, "member.granted")
                 .with("name", name.to_string())
-                .with("role", rights.to_string()),
+                .with("role", role.to_string()),
             Membership::Evicted { name, by, .. } => Row::new(Level::Warn, "member.evicted")
                 .with("name", name.to_string())
                 .with("by", self.name(by)),

@@ -37,11 +37,6 @@ impl Dht {
         if is_write && self.is_reader(&self.me) {
             return Err(AskError::Reader);
         }
-        if let (Ask::Put { key, .. }, Some(rights)) = (&ask, self.rights_of(&self.me))
-            && !rights.may_write(key)
-        {
-            return Err(AskError::Forbidden { key: key.clone(), rights: rights.clone() });
-        }
         let (work, key, quorum) = match ask {
             Ask::Put { key, edit, expires, quorum } => {
                 (self.plan_put(&key, edit, expires)?, RecordKey::Cell(key), quorum)

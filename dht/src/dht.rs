@@ -15,7 +15,7 @@ use crate::rtt::RoundTrips;
 use crate::seen::Seen;
 use crate::store::Store;
 use chinwag_base::limits::{OWNERS_MAX, SCAN_RECORDS_MAX};
-use chinwag_base::{Core, Moment, NodeId, ReplicaId, Rights, WallTime};
+use chinwag_base::{Core, Moment, NodeId, ReplicaId, Role, WallTime};
 use chinwag_crdt::{HlcClock, Signer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,8 +28,8 @@ const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 /// Measurements of a connected peer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peer {
-    /// The rights that admission has verified.
-    pub(crate) rights: Rights,
+    /// The role that admission has verified.
+    pub(crate) role: Role,
     /// Time for a put, including the peer's disk.
     pub(crate) puts: RoundTrips,
     /// Time for a read.
@@ -96,7 +96,7 @@ impl Dht {
         let jitter = |every: Duration| every.mul_f64((seed % 1_000) as f64 / 1_000.0);
         let compare_at = now + jitter(config.compare_every);
         let scrub_at = now + config.scrub_every + jitter(config.scrub_every);
-        let alone = Member { node, alive: true, suspect: false, rights: Rights::Member, rtt: None };
+        let alone = Member { node, alive: true, suspect: false, role: Role::Member, rtt: None };
         Dht {
             me: node,
             replica: me,
@@ -135,7 +135,7 @@ impl Core for Dht {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
-            Input::PeerUp { peer, rights } => self.on_peer_up(peer, rights),
+            Input::PeerUp { peer, role } => self.on_peer_up(peer, role),
             Input::PeerDown { peer } => self.on_peer_down(peer),
             Input::SendRefused { to } => self.on_send_refused(to),
             Input::Members { members } => self.on_members(members),
@@ -269,8 +269,8 @@ impl Dht {
         }
     }
 
-    fn on_peer_up(&mut self, peer: NodeId, rights: Rights) {
-        self.peers.entry(peer).or_default().rights = rights;
+    fn on_peer_up(&mut self, peer: NodeId, role: Role) {
+        self.peers.entry(peer).or_default().role = role;
         match self.members.get(&peer).and_then(|member| member.rtt) {
             Some(rtt) => self.hint(peer, rtt),
             None => {
@@ -316,7 +316,7 @@ impl Dht {
     /// Adds a member to the placement, or removes it. Returns whether that is a change. Computing a position takes a
     /// hash, so unchanged members are skipped.
     fn place(&mut self, node: NodeId, before: Option<Member>) -> bool {
-        let takes_part = |member: &Member| member.alive && member.rights.may_write_all();
+        let takes_part = |member: &Member| member.alive && member.role.may_write();
         let took_part = before.as_ref().is_some_and(takes_part);
         if self.members.get(&node).is_some_and(takes_part) {
             !took_part && self.placement.insert(node)
@@ -344,7 +344,8 @@ impl Dht {
 
     /// Whether a member can own records: it is considered alive and may write. This node is always alive.
     pub(crate) fn is_here(&self, node: &NodeId) -> bool {
-        self.may_own(node) && (*node == self.me || self.members.get(node).is_some_and(|member| member.alive))
+        !self.is_reader(node)
+            && (*node == self.me || self.members.get(node).is_some_and(|member| member.alive))
     }
 
     fn on_ask(&mut self, request: RequestId, ask: Ask, until: Moment) {

@@ -6,7 +6,7 @@ use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::record::{Record, RecordError, RecordKey};
 use crate::store::{Change, StoreLimits};
-use chinwag_base::{Key, Moment, NodeId, Rights, WallTime};
+use chinwag_base::{Key, Moment, NodeId, Role, WallTime};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,8 +54,8 @@ pub struct Member {
     pub alive: bool,
     /// Whether it is suspected: another member is then asked at the same time.
     pub suspect: bool,
-    /// Its rights. What its author may not write is refused, whichever peer sends it.
-    pub rights: Rights,
+    /// Its role. A reader's records are refused, whichever peer sends them.
+    pub role: Role,
     /// Its round-trip time as measured by the membership.
     pub rtt: Option<Duration>,
 }
@@ -76,8 +76,8 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// The rights in its grant. Used until membership reports the peer as a member.
-        rights: Rights,
+        /// The role in its grant. Used until membership reports the peer as a member.
+        role: Role,
     },
     /// The last connection to a peer closed; open questions to it stay unanswered.
     PeerDown {
@@ -296,14 +296,6 @@ pub enum AskError {
     /// The node's role is reader, which can't write. Nothing was done.
     #[error("a reader may not put records")]
     Reader,
-    /// The node's grant doesn't include this key. Nothing was done.
-    #[error("this node may not put {key}: it is a {rights}")]
-    Forbidden {
-        /// The key.
-        key: Key,
-        /// The node's rights.
-        rights: Rights,
-    },
     /// The requested quorum exceeds the number of owners. Nothing was done.
     #[error("{asked} owners were asked for, and there are {owners}")]
     Quorum {

@@ -11,8 +11,8 @@ use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{Coming, Rows, Transfer};
 use crate::{Abandoned, Event, Message, Report, Spans, Summary, tell};
-use chinwag_base::{Digest, Moment, NodeId, Rights};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, Refusal, Replica};
+use chinwag_base::{Digest, Moment, NodeId};
+use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
@@ -148,10 +148,6 @@ impl AntiEntropy {
 
     pub(crate) fn refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
         self.pull.refused(dot, why, cx.now());
-    }
-
-    pub(crate) fn forbidden(&mut self, cx: &Context, bundle: &Bundle, rights: &Rights) {
-        self.pull.forbidden(bundle, rights, cx.now());
     }
 
     /// Whether an entry was refused recently.

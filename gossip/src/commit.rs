@@ -10,7 +10,7 @@ use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, QUICK_LIVES_MAX,
 };
-use chinwag_base::{Key, Moment, NodeId, Rights};
+use chinwag_base::{Key, Moment, NodeId, Role};
 use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,13 +76,8 @@ impl Commits {
 impl Commits {
     pub(crate) fn write(&mut self, cx: &Context, state: &State, write: Write) -> Result<(), WriteError> {
         let (ops, waiting) = (write.ops.len(), self.waits.len());
-        if let Some(rights) = state.rights_of(cx.me().node) {
-            if *rights == Rights::Reader {
-                return Err(WriteError::ReadOnly);
-            }
-            if let Some(op) = write.ops.iter().find(|op| !rights.may_write(op.key())) {
-                return Err(WriteError::Forbidden { key: op.key().clone(), rights: rights.clone() });
-            }
+        if state.role_of(cx.me().node) == Some(Role::Reader) {
+            return Err(WriteError::ReadOnly);
         }
         if cx.now() < self.writes_from {
             return Err(WriteError::RestartedTooOften);

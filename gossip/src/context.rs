@@ -2,7 +2,7 @@
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
-use chinwag_base::{Moment, NodeId, ReplicaId, Rights, WallTime};
+use chinwag_base::{Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Dot, Signer};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -120,9 +120,9 @@ impl Context {
         }
     }
 
-    /// Reports a bundle whose author may not write one of its keys; once per message, for the first one.
-    pub(crate) fn refuse_forbidden(&mut self, from: NodeId, dot: Dot, rights: &Rights) {
-        let why = format!("its author may not write this key: it is a {rights}");
+    /// Reports a bundle whose author is a reader; once per message, for the first one.
+    pub(crate) fn refuse_forbidden(&mut self, from: NodeId, dot: Dot) {
+        let why = "its author is a reader".to_owned();
         self.event(Event::EntryRefused { from, dot, why });
     }
 }

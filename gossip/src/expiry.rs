@@ -30,18 +30,16 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 /// Expired values that this node should delete, at most one commit's. This process `began` then.
 pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
-    // A writer that is down, or may no longer write the key, can't delete it.
-    let is_able = |writer, key: &Key| {
-        members.get(writer).is_some_and(|member| member.alive && member.rights.may_write(key))
-    };
-    let is_ours = |writer: NodeId, key: &Key| {
-        members.get(me.node).is_none_or(|member| member.rights.may_write(key))
-            && (writer == me.node || !is_able(writer, key) && members.is_lowest_writer(key))
+    // A writer that is down, or may no longer write, can't delete its values.
+    let is_able = |writer| members.get(writer).is_some_and(|member| member.alive && member.role.may_write());
+    let is_ours = |writer: NodeId| {
+        members.get(me.node).is_none_or(|member| member.role.may_write())
+            && (writer == me.node || !is_able(writer) && members.is_lowest_writer())
     };
     let late = cx.wall().unix_ms().saturating_sub(IN_ITS_STEAD_AFTER_MS);
-    let is_due = |(key, dot, until): &(&Key, Dot, u64)| {
+    let is_due = |(_, dot, until): &(&Key, Dot, u64)| {
         let writer = dot.replica.node;
-        (writer == me.node || *until <= late) && is_ours(writer, key)
+        (writer == me.node || *until <= late) && is_ours(writer)
     };
     let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
     // They are sorted by writer and may be many, so each writer is judged once.
@@ -54,7 +52,7 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
             is_over
         }
     };
-    let is_over = |(key, dot): &(&Key, Dot)| is_over_for_good(dot.replica) && is_ours(dot.replica.node, key);
+    let is_over = |(_, dot): &(&Key, Dot)| is_over_for_good(dot.replica) && is_ours(dot.replica.node);
     let for_life = state.replica().lent_for_life().filter(is_over).map(|(key, dot)| (key.clone(), dot));
     by_time.chain(for_life).take(COMMIT_ENTRIES_MAX).collect()
 }

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::peer::Peer;
 use crate::pull::Fetched;
 use crate::queue::{Batch, Write};
-use crate::state::State;
+use crate::state::{Acceptance, State};
 use crate::trace::Traces;
 use crate::transfer::Coming;
 use crate::{
@@ -103,9 +103,9 @@ impl Core for Gossip {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
-            Input::PeerUp { peer, rights } => {
+            Input::PeerUp { peer, role } => {
                 if peer != cx.me().node {
-                    state.connect(peer, Peer::new(rights));
+                    state.connect(peer, Peer::new(role));
                     self.broadcast.connected(cx, state, peer);
                     self.anti_entropy.connected(cx, state, peer);
                 }
@@ -389,12 +389,11 @@ impl Gossip {
             {
                 continue;
             } else {
-                match self.state.accepts(&bundle, from) {
-                    Ok(true) => {}
-                    Ok(false) => continue,
-                    Err(rights) => {
-                        self.anti_entropy.forbidden(&self.cx, &bundle, rights);
-                        forbidden.get_or_insert((first, rights.clone()));
+                match self.state.accepts(bundle.author(), from) {
+                    Acceptance::Accepted => {}
+                    Acceptance::NotFromThisPeer => continue,
+                    Acceptance::ByReader => {
+                        forbidden.get_or_insert(first);
                         continue;
                     }
                 }
@@ -414,8 +413,8 @@ impl Gossip {
         if !has_new {
             broadcast.count_fruitless();
         }
-        if let Some((dot, rights)) = forbidden {
-            cx.refuse_forbidden(from, dot, &rights);
+        if let Some(dot) = forbidden {
+            cx.refuse_forbidden(from, dot);
         }
         self.anti_entropy.overflowed(cx, from, dropped);
         if !durable.is_empty() {

@@ -2,7 +2,7 @@
 
 use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::QUICK_LIVES_MAX;
-use chinwag_base::{Generation, Key, Lane, Moment, NodeId, Rights, WallTime};
+use chinwag_base::{Generation, Key, Lane, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// The rights in its grant. Used until membership reports the peer as a member.
-        rights: Rights,
+        /// The role in its grant. Used until membership reports the peer as a member.
+        role: Role,
     },
     /// The last connection to a peer closed. Its known clock is dropped, because it may return as another process with
     /// another disk.
@@ -116,8 +116,8 @@ pub struct Member {
     pub alive: bool,
     /// Its generation, as far as known.
     pub generation: Generation,
-    /// Its rights. An entry that its writer may not write is refused, whichever peer sends it.
-    pub rights: Rights,
+    /// Its role. A reader's entries are refused, whichever peer sends them.
+    pub role: Role,
 }
 
 /// The members that must hold a write durably before the client is answered. This node counts.
@@ -238,14 +238,6 @@ pub enum WriteError {
     /// This node is a reader: other members would refuse its writes.
     #[error("this node is a reader: its grant does not let it write")]
     ReadOnly,
-    /// The node's grant doesn't include this key: other members would refuse the write.
-    #[error("this node may not write {key}: it is a {rights}")]
-    Forbidden {
-        /// The key.
-        key: Key,
-        /// The node's rights.
-        rights: Rights,
-    },
     /// This node has written in more than [`QUICK_LIVES_MAX`] process lives, and hasn't run for a minute yet.
     #[error(
         "this node has restarted more than {QUICK_LIVES_MAX} times; it takes writes after running for a minute"

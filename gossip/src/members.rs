@@ -1,7 +1,7 @@
 //! The membership view, as far as replication needs it.
 
 use crate::Member;
-use chinwag_base::{Key, Moment, NodeId};
+use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -60,9 +60,9 @@ impl Members {
         self.alive_others
     }
 
-    /// Whether this node has the lowest id of the live members that may write a key.
-    pub(crate) fn is_lowest_writer(&self, key: &Key) -> bool {
-        let mut writers = self.iter().filter(|member| member.alive && member.rights.may_write(key));
+    /// Whether this node has the lowest id of the live members that may write.
+    pub(crate) fn is_lowest_writer(&self) -> bool {
+        let mut writers = self.iter().filter(|member| member.alive && member.role.may_write());
         writers.next().is_none_or(|lowest| lowest.node >= self.me)
     }
 

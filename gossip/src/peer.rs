@@ -6,7 +6,7 @@ use crate::known::note;
 use crate::message::parts;
 use crate::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
-use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Rights};
+use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const TELL_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// The rights that admission has verified.
-    rights: Rights,
+    /// The role that admission has verified.
+    role: Role,
     /// A clock of what it holds durably: never more than it holds, often slightly less.
     known: Clock,
     /// Our commit at which it was known to hold our whole state.
@@ -72,12 +72,12 @@ pub(crate) enum Comparison {
 }
 
 impl Peer {
-    pub(crate) fn new(rights: Rights) -> Self {
-        Peer { rights, ..Peer::default() }
+    pub(crate) fn new(role: Role) -> Self {
+        Peer { role, ..Peer::default() }
     }
 
-    pub(crate) fn rights(&self) -> &Rights {
-        &self.rights
+    pub(crate) fn role(&self) -> Role {
+        self.role
     }
 
     pub(crate) fn summary(&self) -> Option<Summary> {

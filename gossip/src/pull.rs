@@ -9,10 +9,10 @@ use crate::context::Context;
 use crate::held::Held;
 use crate::message::frames;
 use crate::peer::Peer;
-use crate::state::State;
+use crate::state::{Acceptance, State};
 use crate::{Message, Refusal, Spans};
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, CHUNKS_PER_PEER_MAX, GRAFTS_AT_ONCE_MAX, PULL_ENTRIES_MAX};
-use chinwag_base::{Lane, Moment, NodeId, Rights};
+use chinwag_base::{Lane, Moment, NodeId};
 use chinwag_crdt::{Bundle, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -184,12 +184,6 @@ impl Pull {
             }
             _ => self.refused.note(dot, now, REFUSED_FOR),
         }
-        self.reconsider();
-    }
-
-    /// The author of a bundle may not write one of its keys.
-    pub(crate) fn forbidden(&mut self, bundle: &Bundle, rights: &Rights, now: Moment) {
-        note_forbidden(&mut self.refused, bundle, rights, now);
         self.reconsider();
     }
 
@@ -409,17 +403,14 @@ impl Pull {
                 cx.report_fork(state, &bundle);
                 continue;
             }
-            match state.accepts(&bundle, from) {
-                Ok(true) => taken.push(bundle),
-                Ok(false) => {}
-                Err(rights) => {
-                    forbidden.get_or_insert((bundle.first(), rights));
-                    note_forbidden(&mut self.refused, &bundle, rights, cx.now());
-                }
+            match state.accepts(bundle.author(), from) {
+                Acceptance::Accepted => taken.push(bundle),
+                Acceptance::NotFromThisPeer => {}
+                Acceptance::ByReader => _ = forbidden.get_or_insert(bundle.first()),
             }
         }
-        if let Some((dot, rights)) = forbidden {
-            cx.refuse_forbidden(from, dot, rights);
+        if let Some(dot) = forbidden {
+            cx.refuse_forbidden(from, dot);
         }
         let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
         if !given.is_empty() {
@@ -491,13 +482,6 @@ impl Pull {
         }
         over.dedup();
         over
-    }
-}
-
-/// Notes the writes of a limited member that aren't requested again. Those of a reader are never requested.
-fn note_forbidden(refused: &mut Held, bundle: &Bundle, rights: &Rights, now: Moment) {
-    if *rights != Rights::Reader {
-        bundle.dots().for_each(|dot| refused.note(dot, now, REFUSED_FOR));
     }
 }
 

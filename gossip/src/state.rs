@@ -7,7 +7,7 @@ use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::AHEAD_MAX;
-use chinwag_base::{Digest, Moment, NodeId, ReplicaId, Rights};
+use chinwag_base::{Digest, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl State {
         });
         let ours = with_promised.as_ref().unwrap_or(self.replica.clock());
         for (replica, range) in theirs.minus(ours) {
-            if self.rights(replica.node, peer).is_none_or(|rights| *rights == Rights::Reader)
+            if self.accepts(replica.node, peer) != Acceptance::Accepted
                 || !self.replica.has_room_for(Dot::new(replica, *range.start()))
             {
                 continue;
@@ -132,6 +132,16 @@ impl State {
         }
         spans
     }
+}
+
+/// Whether an author's entries are accepted from a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Acceptance {
+    Accepted,
+    /// The author is unknown, and the peer may not write. Another peer can deliver the entries.
+    NotFromThisPeer,
+    /// The author is a reader.
+    ByReader,
 }
 
 /// Members and peers.
@@ -160,35 +170,29 @@ impl State {
         self.members.is_alive(node)
     }
 
-    /// Whether a bundle is accepted from this peer. All decisions about an author's rights are made here.
-    ///
-    /// # Errors
-    /// The rights of its author, if they are known and don't include one of its keys.
-    pub(crate) fn accepts(&self, bundle: &Bundle, peer: NodeId) -> Result<bool, &Rights> {
-        let Some(rights) = self.rights(bundle.author(), peer) else { return Ok(false) };
-        let is_allowed = bundle.entries().iter().all(|entry| rights.may_write(&entry.key));
-        if is_allowed || self.rights_of(bundle.author()).is_none() { Ok(is_allowed) } else { Err(rights) }
-    }
-
-    /// The rights by which an author's entries are accepted from a peer.
+    /// Whether an author's entries are accepted from this peer. All decisions about an author's rights are made here.
     ///
     /// Most unknown authors are former members, whose entries stay valid, or new ones, whose record hasn't arrived. Their
-    /// entries are accepted from peers that may write the same keys themselves. So a reader can't write under an
-    /// invented key.
-    fn rights(&self, author: NodeId, peer: NodeId) -> Option<&Rights> {
-        self.rights_of(author).or_else(|| self.rights_of(peer))
+    /// entries are accepted from peers that may write themselves. So a reader can't write under an invented key.
+    pub(crate) fn accepts(&self, author: NodeId, peer: NodeId) -> Acceptance {
+        match self.role_of(author) {
+            Some(Role::Reader) => Acceptance::ByReader,
+            Some(_) => Acceptance::Accepted,
+            None if self.role_of(peer).is_some_and(Role::may_write) => Acceptance::Accepted,
+            None => Acceptance::NotFromThisPeer,
+        }
     }
 
-    /// A node's rights, if they are known. A connected peer whose member record hasn't arrived has those that admission
+    /// A node's role, if it is known. A connected peer whose member record hasn't arrived has the role that admission
     /// verified.
-    pub(crate) fn rights_of(&self, node: NodeId) -> Option<&Rights> {
-        let member = self.members.get(node).map(|member| &member.rights);
-        member.or_else(|| self.peers.get(&node).map(Peer::rights))
+    pub(crate) fn role_of(&self, node: NodeId) -> Option<Role> {
+        let member = self.members.get(node).map(|member| member.role);
+        member.or_else(|| self.peers.get(&node).map(Peer::role))
     }
 
-    /// Whether whole cells are accepted from a peer: they have the same effect as writes of all keys.
+    /// Whether whole cells are accepted from a peer: they have the same effect as writes.
     pub(crate) fn may_send_cells(&self, peer: NodeId) -> bool {
-        self.rights_of(peer).is_none_or(Rights::may_write_all)
+        self.role_of(peer).is_none_or(Role::may_write)
     }
 
     /// The connected peers, in id order.
@@ -248,7 +252,7 @@ impl State {
         let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
         self.peers.values().for_each(|peer| *states.entry(state(peer)).or_default() += 1);
         let doubt = |(id, peer): &(NodeId, &Peer)| match state(peer) {
-            _ if self.rights_of(*id) == Some(&Rights::Admin) => 0,
+            _ if self.role_of(*id) == Some(Role::Admin) => 0,
             Some(both) if states[&Some(both)] > 1 => 1,
             _ => 2,
         };

@@ -164,7 +164,7 @@ impl OpenWait {
 mod tests {
     use super::*;
     use crate::Member;
-    use chinwag_base::{Generation, Rights};
+    use chinwag_base::{Generation, Role};
 
     fn node(n: u8) -> NodeId {
         NodeId::from_bytes([n; 32])
@@ -178,7 +178,7 @@ mod tests {
                 node: node(n),
                 alive,
                 generation: Generation::new(1),
-                rights: Rights::Member,
+                role: Role::Member,
             });
         }
         let goal = |wait| {

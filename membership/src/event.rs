@@ -1,7 +1,7 @@
 //! Membership events: the only source of logs, metrics, `watch` and the simulator's checkers.
 
 use crate::record::RecordError;
-use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Rights, Tags};
+use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
 
 /// A change of membership, as this node sees it.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,14 +71,14 @@ pub enum Event {
         /// The admin that ordered it; `None` if the retention time expired.
         by: Option<NodeId>,
     },
-    /// This node, or a member that was known, has other rights.
+    /// This node, or a member that was known, has another role.
     Granted {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// Its new rights.
-        rights: Rights,
+        /// Its new role.
+        role: Role,
     },
     /// A member, or this node, is out of the overlay for good.
     Evicted {

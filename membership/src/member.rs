@@ -1,7 +1,7 @@
 //! Public description of a member.
 
 use crate::version::State;
-use chinwag_base::{Address, Generation, Incarnation, Name, NodeId, Rights, Tags};
+use chinwag_base::{Address, Generation, Incarnation, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
 /// A part of a [`Member`]: whether it is alive, and how sure this node is.
@@ -54,8 +54,8 @@ pub struct Member {
     pub rto: Duration,
     /// Its tags.
     pub tags: Tags,
-    /// The rights in its grant.
-    pub rights: Rights,
+    /// The role in its grant.
+    pub role: Role,
     /// The members that accuse it: this node, or the author of an accepted claim.
     pub suspected_by: Vec<NodeId>,
     /// Estimated time until it is declared down, if it stays silent.

@@ -314,7 +314,7 @@ impl Membership {
             addresses: statement.addresses.clone(),
             rto: self.detector.rto(&self.config, id),
             tags: statement.tags.clone(),
-            rights: entry.record.grant().rights().clone(),
+            role: entry.record.grant().role(),
             suspected_by,
             down_in: self.detector.down_in(&cx, id),
             stall_mean: cx.stall_mean_of(id),

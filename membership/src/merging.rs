@@ -126,8 +126,8 @@ impl Membership {
         let tags = &record.statement().tags;
         let is_tagged = known.is_some_and(|entry| entry.record.statement().tags != *tags)
             || known.is_none() && !tags.is_empty();
-        let rights = record.grant().rights().clone();
-        let has_other_rights = known.is_some_and(|entry| *entry.record.grant().rights() != rights);
+        let role = record.grant().role();
+        let has_other_role = known.is_some_and(|entry| entry.record.grant().role() != role);
         let addresses = &record.statement().addresses;
         let has_moved =
             known.is_some_and(|entry| has_new_public(&entry.record.statement().addresses, addresses));
@@ -154,8 +154,8 @@ impl Membership {
         if has_moved {
             self.follow_move(now, id);
         }
-        if has_other_rights {
-            self.event(Event::Granted { id, name: name.clone(), rights });
+        if has_other_role {
+            self.event(Event::Granted { id, name: name.clone(), role });
         }
         if is_tagged {
             self.event(Event::Tagged { id, name: name.clone(), tags });

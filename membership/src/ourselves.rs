@@ -149,14 +149,14 @@ impl Membership {
 
     /// Takes another grant, for example an admin's.
     pub(crate) fn change_grant(&mut self, now: Moment, grant: Grant) {
-        let has_other_rights = *grant.rights() != *self.me.identity.grant.rights();
-        let (id, name, rights) = (self.me.id(), self.me.identity.name.clone(), grant.rights().clone());
+        let has_other_role = grant.role() != self.me.identity.grant.role();
+        let (id, name, role) = (self.me.id(), self.me.identity.name.clone(), grant.role());
         self.me.identity.grant = grant;
         if !self.me.has_left() {
             self.sign_anew(now);
         }
-        if has_other_rights {
-            self.event(Event::Granted { id, name, rights });
+        if has_other_role {
+            self.event(Event::Granted { id, name, role });
         }
     }
 

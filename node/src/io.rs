@@ -1,7 +1,7 @@
 //! Inputs and outputs of a node.
 
 use crate::event::Event;
-use chinwag_base::{Address, Lane, Moment, NodeId, Notice, RequestId, Rights, WallTime};
+use chinwag_base::{Address, Lane, Moment, NodeId, Notice, RequestId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{Lost, Record};
@@ -53,8 +53,8 @@ pub enum Input {
     Connected {
         /// The peer.
         peer: NodeId,
-        /// The rights in its grant, verified by admission.
-        rights: Rights,
+        /// The role in its grant, verified by admission.
+        role: Role,
     },
     /// The last connection to a peer closed.
     Disconnected {

@@ -4,7 +4,7 @@ use crate::event::{Event, FrameFault};
 use crate::io::{Config, Identity, Input, Output, Recovered, Reply};
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::{BAD_FRAMES_MAX, WAITS_MAX};
-use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Rights, WallTime};
+use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Role, WallTime};
 use chinwag_crdt::{Dot, Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{Gossip, Message};
@@ -34,7 +34,7 @@ pub struct Node {
 
 /// A peer that connected before the replicated state was recovered.
 struct WaitingPeer {
-    rights: Rights,
+    role: Role,
     /// Its opening of an exchange. Its other messages are dropped: the exchange makes up for them.
     compare: Option<Message>,
 }
@@ -105,8 +105,8 @@ impl Node {
         self.gossip = gossip;
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
-        for (peer, WaitingPeer { rights, compare }) in waiting {
-            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, rights });
+        for (peer, WaitingPeer { role, compare }) in waiting {
+            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
             if let Some(message) = compare {
                 self.gossip.handle(now, chinwag_gossip::Input::Message { from: peer, message });
             }
@@ -133,19 +133,19 @@ impl Core for Node {
                 }
             }
             Input::Frame { from, lane, bytes } => self.frame(now, from, lane, &bytes),
-            Input::Connected { peer, rights } => {
+            Input::Connected { peer, role } => {
                 self.bad_frames.remove(&peer);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
                 if let Some(waiting) = &mut self.waiting {
-                    waiting.insert(peer, WaitingPeer { rights: rights.clone(), compare: None });
+                    waiting.insert(peer, WaitingPeer { role, compare: None });
                 } else {
-                    self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, rights: rights.clone() });
+                    self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
                 }
                 // It may stem from an earlier connection.
                 if let Some(rtt) = self.membership.round_trip(&peer) {
                     self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
                 }
-                self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, rights });
+                self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
             }
             Input::Disconnected { peer, reason } => {
                 self.bad_frames.remove(&peer);
@@ -412,9 +412,9 @@ impl Node {
         let hoped_for = self.hope_until.is_some() && member.unverified && member.heard.is_none();
         let alive = member.state.is_present() || hoped_for;
         let suspect = member.state == State::Suspect;
-        let Member { id: node, rtt, generation, rights, .. } = member;
-        let owner = chinwag_dht::Member { node, alive, suspect, rights: rights.clone(), rtt };
-        Some((chinwag_gossip::Member { node, alive, generation, rights }, owner))
+        let Member { id: node, rtt, generation, role, .. } = member;
+        let owner = chinwag_dht::Member { node, alive, suspect, role, rtt };
+        Some((chinwag_gossip::Member { node, alive, generation, role }, owner))
     }
 }
 

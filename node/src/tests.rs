@@ -6,7 +6,7 @@ use chinwag_base::codec::DecodeError;
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::limits::WAITS_MAX;
 use chinwag_base::{
-    Core, Generation, Grant, Keypair, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, RequestId, Rights,
+    Core, Generation, Grant, Keypair, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, RequestId, Role,
     WallTime,
 };
 use chinwag_crdt::{Bundle, Dot, Entry, Op, Read, Row, Signer, Verifier};
@@ -32,7 +32,7 @@ struct World {
     hosts: Hosts<Node, (NodeId, Lane, Vec<u8>)>,
     root: Keypair,
     links: BTreeSet<(NodeId, NodeId)>,
-    rights: BTreeMap<NodeId, Rights>,
+    roles: BTreeMap<NodeId, Role>,
     replies: BTreeMap<(NodeId, RequestId), Reply>,
     events: Vec<(NodeId, Event)>,
     closed: Vec<(NodeId, NodeId)>,
@@ -46,7 +46,7 @@ impl World {
             hosts: Hosts::new(1, 0..0),
             root: Keypair::from_secret([99; 32]),
             links: BTreeSet::new(),
-            rights: BTreeMap::new(),
+            roles: BTreeMap::new(),
             replies: BTreeMap::new(),
             events: Vec::new(),
             closed: Vec::new(),
@@ -55,23 +55,23 @@ impl World {
     }
 
     fn join(&mut self, n: u8) -> NodeId {
-        self.join_as(n, Rights::Member, Recovered::default())
+        self.join_as(n, Role::Member, Recovered::default())
     }
 
-    fn join_as(&mut self, n: u8, rights: Rights, recovered: Recovered) -> NodeId {
-        self.join_with(n, rights, |config, me, now| Node::new(config, me, recovered, u64::from(n), now))
+    fn join_as(&mut self, n: u8, role: Role, recovered: Recovered) -> NodeId {
+        self.join_with(n, role, |config, me, now| Node::new(config, me, recovered, u64::from(n), now))
     }
 
     fn join_with(
         &mut self,
         n: u8,
-        rights: Rights,
+        role: Role,
         node: impl FnOnce(Config, Identity, Moment) -> Node,
     ) -> NodeId {
         let keypair = Keypair::from_secret([n; 32]);
         let id = keypair.id();
         let overlay = OverlayId::of_root(&self.root.id());
-        let grant = Grant::by_root(&self.root, id, rights.clone());
+        let grant = Grant::by_root(&self.root, id, role);
         let me = Identity {
             keypair,
             grant,
@@ -86,7 +86,7 @@ impl World {
             dht: chinwag_dht::Config::default(),
             verifier: Verifier::default(),
         };
-        self.rights.insert(id, rights);
+        self.roles.insert(id, role);
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
         self.start(host, node(config, me, self.now()));
         self.give(id, Input::Wall(WallTime::from_unix_ms(1_800_000_000_000)));
@@ -107,8 +107,8 @@ impl World {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         if self.links.insert((a, b)) && self.links.insert((b, a)) {
-            self.give(a, Input::Connected { peer: b, rights: self.rights[&b].clone() });
-            self.give(b, Input::Connected { peer: a, rights: self.rights[&a].clone() });
+            self.give(a, Input::Connected { peer: b, role: self.roles[&b] });
+            self.give(b, Input::Connected { peer: a, role: self.roles[&a] });
         }
     }
 
@@ -199,7 +199,7 @@ impl chinwag_world::World for World {
             }
             Output::Persist { batch, rows, .. } => {
                 if self.cuts_transfers && rows.contains(&Row::Covered) {
-                    let peers: Vec<NodeId> = self.rights.keys().copied().filter(|peer| *peer != id).collect();
+                    let peers: Vec<NodeId> = self.roles.keys().copied().filter(|peer| *peer != id).collect();
                     peers.into_iter().for_each(|peer| self.disconnect(id, peer));
                 }
                 self.give(id, Gossip::Persisted { batch });
@@ -281,8 +281,8 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
     world.connect(a, b);
     let silent = |n: u8| Keypair::from_secret([n; 32]).id();
     let (reader, member, former) = (silent(7), silent(8), silent(9));
-    for (peer, rights) in [(reader, Rights::Reader), (member, Rights::Member)] {
-        world.give(a, Input::Connected { peer, rights });
+    for (peer, role) in [(reader, Role::Reader), (member, Role::Member)] {
+        world.give(a, Input::Connected { peer, role });
     }
     assert!(!world.takes(a, reader, entry_by(reader)), "its first frame");
     world.run(Duration::from_secs(60));
@@ -296,10 +296,10 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
 #[test]
 fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join_as(2, Rights::Reader, Recovered::default()));
+    let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
     let member = Keypair::from_secret([3; 32]).id();
     world.connect(a, b);
-    world.give(a, Input::Connected { peer: member, rights: Rights::Member });
+    world.give(a, Input::Connected { peer: member, role: Role::Member });
     world.run(Duration::from_secs(1));
     let unknown = entry_by(Keypair::from_secret([9; 32]).id());
     let holds = |world: &World| world.node(a).gossip().replica().clock().covers(unknown.dot);
@@ -342,50 +342,10 @@ fn a_forged_bundle_is_the_fault_of_its_sender() {
     assert_eq!(world.closed, [(a, b)]);
 }
 
-/// A limited member writes, deletes and expires only keys of its patterns, whatever its daemon sends.
-#[test]
-fn a_limited_members_writes_of_other_keys_are_refused() {
-    let mut world = World::new();
-    let patterns = BTreeSet::from(["sensors/*".parse().unwrap()]);
-    let limited = Rights::Limited(patterns.try_into().unwrap());
-    let (a, b) = (world.join(1), world.join_as(2, limited.clone(), Recovered::default()));
-    let c = world.join(3);
-    [(a, b), (a, c), (b, c)].into_iter().for_each(|(one, other)| world.connect(one, other));
-    world.run(Duration::from_secs(1));
-    world.write(b, 1, set("cfg/x", "v"), Wait::Local);
-    world.write(b, 2, set("sensors/x", "v"), Wait::All);
-    world.run(Duration::from_secs(1));
-    let key = "cfg/x".parse().unwrap();
-    let refused = Err(chinwag_gossip::WriteError::Forbidden { key, rights: limited });
-    assert_eq!(world.replies[&(b, RequestId(1))], Reply::Gossip(Written(refused)));
-    assert!(matches!(&world.replies[&(b, RequestId(2))], Reply::Gossip(Written(Ok(w))) if w.holders == 3));
-
-    let write = |counter, key: &str| {
-        let dot = Dot::new(entry_by(b).dot.replica, counter);
-        chinwag_crdt::Entry { dot, key: key.parse().unwrap(), ..entry_by(b) }
-    };
-    for (counter, key, from, taken) in [
-        (7, "cfg/x", b, false),
-        (8, "sensors/y", b, true),
-        (9, "cfg/x", c, false),
-        (10, "sensors/z", c, true),
-    ] {
-        assert_eq!(world.takes(a, from, write(counter, key)), taken, "{key}");
-    }
-    // Of unknown authors it passes on what it may write itself.
-    let former = entry_by(Keypair::from_secret([9; 32]).id());
-    for (counter, key, taken) in [(1, "cfg/x", false), (2, "sensors/w", true)] {
-        let dot = Dot::new(former.dot.replica, counter);
-        let entry = chinwag_crdt::Entry { dot, key: key.parse().unwrap(), ..former.clone() };
-        world.send(a, b, world.signed(dot.replica.node, entry));
-        assert_eq!(world.node(a).gossip().replica().clock().covers(dot), taken, "{key}");
-    }
-}
-
 #[test]
 fn a_readers_writes_are_refused() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join_as(2, Rights::Reader, Recovered::default()));
+    let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
     world.connect(a, b);
     world.run(Duration::from_secs(1));
     world.write(b, 1, set("k", "v"), Wait::Local);
@@ -510,7 +470,7 @@ fn after_a_start_all_includes_the_address_book() {
     let known = (**world.node(a).membership().record()).clone();
     world.hosts.stop(world.hosts.host_of(&a).unwrap());
     world.links.clear();
-    world.join_as(2, Rights::Member, Recovered { members: vec![known], ..Recovered::default() });
+    world.join_as(2, Role::Member, Recovered { members: vec![known], ..Recovered::default() });
     world.write(b, 1, set("k", "v"), Wait::All);
     world.run(Duration::from_secs(5));
     assert!(world.replies.is_empty(), "the other one may be on its way");
@@ -526,7 +486,7 @@ fn after_a_start_all_includes_the_address_book() {
 fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
     use chinwag_dht::{Ask, AskError, Edit, Outcome, RecordKey};
     let mut world = World::new();
-    let ids = [world.join(1), world.join(2), world.join_as(3, Rights::Reader, Recovered::default())];
+    let ids = [world.join(1), world.join(2), world.join_as(3, Role::Reader, Recovered::default())];
     for (n, a) in ids.iter().enumerate() {
         ids[..n].iter().for_each(|b| world.connect(*a, *b));
     }

@@ -148,43 +148,6 @@ async fn only_an_admin_invites_and_a_reader_does_not_write() {
     drop(solo);
 }
 
-/// A sensor has a key to the overlay in a place where anybody can take it.
-#[tokio::test]
-async fn a_limited_member_writes_only_the_keys_of_its_patterns() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
-    let admin = ground.type_in("-n alpha invite --role admin --may-write x").await.exits(2);
-    admin.says("error: only a member can be limited to some keys, and the role is admin");
-    let invited = ground.cli(["--json", "-n", "alpha", "invite", "--may-write", "sensors/*"]).await.exits(0);
-    let token = invited.json()["token"].as_str().unwrap().to_owned();
-    let pi = ground.start_with("pi", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    agree(&[&alpha, &pi]).await;
-    pi.write_everywhere(vec![set("sensors/attic", "21")]).await;
-    ground
-        .type_in("-n pi set lunch salad")
-        .await
-        .exits(4)
-        .says("error: this node may not write lunch: it is a member that writes only sensors/*");
-    ground.type_in("-n pi del lunch").await.exits(4).says("may not write lunch");
-    let grants = ground.type_in("-n alpha grants").await.exits(0);
-    assert!(grants.out.contains("pi     member   sensors/*   alpha"), "{}", grants.out);
-
-    ground
-        .cli(["-n", "alpha", "grant", "pi", "--may-write", "door"])
-        .await
-        .exits(4)
-        .says("a better one already");
-    let both = ["-n", "alpha", "grant", "pi", "--may-write", "door", "--may-write", "sensors/*"];
-    let told = ground.cli(both).await.exits(0);
-    assert!(told.out.contains("pi is member that writes only door, sensors/*"), "{told:?}");
-    eventually("pi writes the new key", async || {
-        pi.write(vec![set("door", "open")]).await.map(drop).map_err(|e| format!("{e:?}"))
-    })
-    .await;
-    agree(&[&alpha, &pi]).await;
-    assert_eq!(alpha.get("door").await, Ok(register("open")));
-}
-
 /// One user's daemons of two overlays share a runtime directory, where they find each other, and still do not meet.
 #[tokio::test]
 async fn daemons_of_two_overlays_on_one_machine_do_not_meet() {

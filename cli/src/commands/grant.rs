@@ -1,9 +1,8 @@
 use super::Context;
-use super::invite::{RoleArg, limit};
+use super::invite::RoleArg;
 use crate::time::{self, guest_life};
 use crate::{End, complete};
 use chinwag_api::{Exit, GrantRequest};
-use chinwag_base::Pattern;
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use std::time::Duration;
@@ -20,9 +19,6 @@ pub(crate) struct GrantArgs {
     /// Its role
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
-    /// Pattern of the only keys that it may write, such as 'sensors/*'; can be repeated
-    #[arg(long, value_name = "PATTERN")]
-    may_write: Vec<Pattern>,
     /// For how long it is a member from now on, such as 30d; for ever without this
     #[arg(long = "for", value_name = "TIME", value_parser = guest_life)]
     guest: Option<Duration>,
@@ -31,16 +27,14 @@ pub(crate) struct GrantArgs {
 impl GrantArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let for_s = self.guest.map(|life| life.as_secs());
-        let may_write = self.may_write.into_iter().collect();
-        let request = GrantRequest { member: self.member, role: self.role.into(), may_write, for_s };
+        let request = GrantRequest { member: self.member, role: self.role.into(), for_s };
         let grant = context.client()?.grant(&request).await?;
         if !context.out.json(&grant)? {
             let until = grant.ends_unix_ms.map(|ends| format!(" until {}", time::moment(ends)));
             let role = grant.role.map(|role| role.to_string()).unwrap_or_default();
             context.out.done(&format!(
-                "{} is {role}{}{}",
+                "{} is {role}{}",
                 printable(&grant.name),
-                limit(&grant.may_write),
                 until.unwrap_or_default()
             ))?;
         }

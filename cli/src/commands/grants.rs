@@ -1,5 +1,4 @@
 use super::Context;
-use super::invite::patterns;
 use crate::text::{Side, UNKNOWN};
 use crate::{End, time};
 use chinwag_api::{Exit, GrantRow};
@@ -17,7 +16,7 @@ impl GrantsArgs {
         let grants = context.client()?.grants().await?;
         if !context.out.json(&grants)? {
             let rows: Vec<Vec<String>> = grants.grants.iter().map(row).collect();
-            let columns = ["NAME", "ROLE", "MAY WRITE", "BY", "ENDS"].map(|name| (name, Side::Left));
+            let columns = ["NAME", "ROLE", "BY", "ENDS"].map(|name| (name, Side::Left));
             context.out.table(&columns, &rows, |_| None)?;
             let is_admin = |grant: &&GrantRow| grant.role == Some(Role::Admin);
             let members = grants.grants.iter().filter(|grant| grant.role.is_some()).count();
@@ -42,16 +41,10 @@ fn row(grant: &GrantRow) -> Vec<String> {
         (None, _, Some(at)) => format!("evicted {}", time::moment(at)),
         (None, _, None) => "evicted".to_owned(),
     };
-    let may_write = match grant.role {
-        None => UNKNOWN.to_owned(),
-        Some(Role::Reader) => "nothing".to_owned(),
-        Some(_) if grant.may_write.is_empty() => "everything".to_owned(),
-        Some(_) => patterns(&grant.may_write),
-    };
     let ends = match grant.ends_unix_ms {
         None => UNKNOWN.to_owned(),
         Some(end) if end < time::now_unix_ms() => format!("ended {}", time::moment(end)),
         Some(end) => time::moment_ahead(end),
     };
-    vec![printable(&grant.name).into_owned(), role, may_write, printable(&grant.by).into_owned(), ends]
+    vec![printable(&grant.name).into_owned(), role, printable(&grant.by).into_owned(), ends]
 }

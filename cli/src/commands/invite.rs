@@ -3,12 +3,11 @@ use crate::output::{Output, Tone};
 use crate::time::{guest_life, invite_life};
 use crate::{End, text};
 use chinwag_api::{Exit, Failure, InviteRequest, Kind};
+use chinwag_base::Role;
 use chinwag_base::key::printable;
 use chinwag_base::limits::INVITE_USES_MAX;
-use chinwag_base::{Pattern, Role};
 use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Print an invite to the overlay
@@ -25,9 +24,6 @@ pub(crate) struct InviteArgs {
     /// The role of the machines that join
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
-    /// Pattern of the only keys that they may write, such as 'sensors/*'; can be repeated
-    #[arg(long, value_name = "PATTERN")]
-    may_write: Vec<Pattern>,
     /// For how long each machine is a member after the invite has ended, such as 30d; for ever without this
     #[arg(long = "for", value_name = "TIME", value_parser = guest_life)]
     guest: Option<Duration>,
@@ -63,7 +59,6 @@ impl InviteArgs {
             uses: Some(self.uses),
             expires_s: Some(self.expires.as_secs()),
             role: Some(self.role.into()),
-            may_write: self.may_write.into_iter().collect(),
             for_s: self.guest.map(|life| life.as_secs()),
         };
         let reply = context.client()?.invite(&request).await?;
@@ -73,9 +68,8 @@ impl InviteArgs {
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
         let life = text::time_ms(reply.expires_in_s as f64 * 1_000.0);
         context.out.say(&format!(
-            "Good for {uses} within {life}, as {}{}{}. Type this on the other machine:",
+            "Good for {uses} within {life}, as {}{}. Type this on the other machine:",
             reply.role,
-            limit(&reply.may_write),
             reply.for_s.map(|s| format!(" for {}", text::time_ms(s as f64 * 1_000.0))).unwrap_or_default()
         ))?;
         context.out.line(&format!("  chinwag join {}", printable(&reply.token)))?;
@@ -93,20 +87,6 @@ impl InviteArgs {
         }
         Ok(Exit::Yes)
     }
-}
-
-/// What a limited member may write, after its role.
-pub(super) fn limit(may_write: &BTreeSet<Pattern>) -> String {
-    match may_write.is_empty() {
-        true => String::new(),
-        false => format!(" that writes only {}", patterns(may_write)),
-    }
-}
-
-/// A list of patterns.
-pub(super) fn patterns(may_write: &BTreeSet<Pattern>) -> String {
-    let patterns: Vec<_> = may_write.iter().map(|pattern| printable(pattern.as_str())).collect();
-    patterns.join(", ")
 }
 
 /// The token as a QR code of a line for every two rows, black on white.

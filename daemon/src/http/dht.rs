@@ -319,7 +319,7 @@ fn ask_failure(error: AskError, key: &RecordKey) -> Failure {
     let message = error.to_string();
     match error {
         AskError::Busy { .. } => Failure::new(Kind::Busy, message).hint("try again in a moment"),
-        AskError::Reader | AskError::Forbidden { .. } => Failure::new(Kind::ReadOnly, message),
+        AskError::Reader => Failure::new(Kind::ReadOnly, message),
         AskError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
         AskError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
         AskError::Refused { why } => {

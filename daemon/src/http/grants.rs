@@ -12,12 +12,11 @@ use crate::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{EvictRequest, Evicted, Failure, Forgotten, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{
-    Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Pattern, Patterns, Rights, Role, RootCode,
-    RootCodeError,
+    Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError,
 };
 use chinwag_membership::Input;
 use chinwag_node::Node;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -84,7 +83,6 @@ pub(super) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
             name: eviction.name().to_string(),
             id: eviction.node(),
             role: None,
-            may_write: BTreeSet::new(),
             rank: None,
             by: name(eviction.signer(), eviction.admins().next().is_none()),
             ends_unix_ms: None,
@@ -100,7 +98,6 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
         name,
         id: grant.node(),
         role: Some(grant.role()),
-        may_write: grant.rights().patterns().cloned().map(BTreeSet::from).unwrap_or_default(),
         rank: (grant.role() == Role::Admin).then(|| grant.admins().count()),
         by,
         ends_unix_ms: grant.until().map(|until| until.unix_ms()),
@@ -109,14 +106,14 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
 }
 
 pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
-    let GrantRequest { member, role, may_write, for_s } = parse(&body)?;
+    let GrantRequest { member, role, for_s } = parse(&body)?;
     let engine = daemon.running().await?;
     let overlay = papers(&engine)?;
     let Forgotten { name, id, .. } = find(&engine, member, "grant").await?;
-    let rights = rights(role, &may_write, for_s)?;
+    check_end(role, for_s)?;
     engine.is_member()?;
     let until = for_s.map(|s| clock::wall().plus_ms(s.saturating_mul(1_000)));
-    let grant = engine.door.issue(id, rights, until).map_err(|why| not_admin(&engine, overlay, why))?;
+    let grant = engine.door.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
     let notice = Arc::new(Notice::Grant(grant.clone()));
     let mut after = engine.door.roll();
     after
@@ -147,23 +144,11 @@ pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
     Ok(Reply(row(name, &grant, by)))
 }
 
-/// The rights that a client asks for. An admin's grant has no end: with the last admin's, the overlay would end too.
-pub(super) fn rights(
-    role: Role,
-    may_write: &BTreeSet<Pattern>,
-    for_s: Option<u64>,
-) -> Result<Rights, Failure> {
+/// Refuses an end for an admin's grant: with the last admin's, the overlay would end too.
+pub(super) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
     match (role, for_s) {
         (Role::Admin, Some(_)) => Err(Failure::new(Kind::BadRequest, "an admin's membership has no end")),
-        _ if may_write.is_empty() => Ok(role.into()),
-        (Role::Member, _) => {
-            let patterns = Patterns::try_from(may_write.clone());
-            patterns.map(Rights::Limited).map_err(|e| Failure::new(Kind::BadRequest, e.to_string()))
-        }
-        _ => {
-            let message = format!("only a member can be limited to some keys, and the role is {role}");
-            Err(Failure::new(Kind::BadRequest, message))
-        }
+        _ => Ok(()),
     }
 }
 
@@ -234,10 +219,6 @@ fn parse_root(code: &str, overlay: &Papers) -> Result<RootCode, Failure> {
     Ok(code)
 }
 
-fn at_most_member(rights: &Rights) -> Rights {
-    if *rights == Rights::Admin { Rights::Member } else { rights.clone() }
-}
-
 /// The eviction, and anew what it voids: the grants and evictions that the evicted admin has signed, as far as they are to be renewed.
 /// A thief may have appointed admins, so all come back as members at most.
 fn signed(
@@ -297,7 +278,7 @@ fn signed(
         if let (Ok(was), Err(_)) = (before.grant(shown), after.grant(shown))
             && is_renewed(&was.node())
         {
-            let anew = Grant::by_admin(me, &own, was.node(), at_most_member(was.rights()), was.until());
+            let anew = Grant::by_admin(me, &own, was.node(), was.role().min(Role::Member), was.until());
             notices.push(Notice::Grant(anew.map_err(|why| not_admin(engine, overlay, why))?));
             renewed.push(Renewed { name: name.to_string(), id: was.node(), evicted: false });
         }

@@ -1,6 +1,6 @@
 //! Making, inviting to, joining and leaving an overlay.
 
-use super::grants::rights;
+use super::grants::check_end;
 use super::read::{overlay, seen};
 use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
@@ -21,7 +21,7 @@ use chinwag_api::{
 };
 use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
-use chinwag_base::{Address, Invite, Keypair, NodeId, Rights, Role};
+use chinwag_base::{Address, Invite, Keypair, NodeId, Role};
 use chinwag_node::Node;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,14 +51,13 @@ pub(super) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
     let life = request.expires_s.map_or(INVITE_LIFE, Duration::from_secs);
     let role = request.role.unwrap_or(Role::Member);
     let expires = clock::wall().plus_ms(life.as_millis() as u64);
-    let rights = rights(role, &request.may_write, request.for_s)?;
-    let offer = Offer { rights, for_ms: request.for_s.map(|s| s.saturating_mul(1_000)) };
+    check_end(role, request.for_s)?;
+    let offer = Offer { role, for_ms: request.for_s.map(|s| s.saturating_mul(1_000)) };
     let invite = make_invite(&daemon, uses, life, offer).await?;
     let overlay = overlay(&*daemon.running().await?)
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "the daemon has left the overlay meanwhile"))?;
     let look = |node: &Node, observer: &Observer, now| {
-        let admins =
-            node.membership().members(now).filter(|m| m.state.is_present() && m.rights == Rights::Admin);
+        let admins = node.membership().members(now).filter(|m| m.state.is_present() && m.role == Role::Admin);
         admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| observer.name(&m.id)).collect()
     };
     let open_admins = daemon.running().await?.look(look).await?;
@@ -67,7 +66,6 @@ pub(super) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
         overlay,
         uses,
         role,
-        may_write: request.may_write,
         for_s: request.for_s,
         expires_unix_ms: expires.unix_ms(),
         expires_in_s: life.as_secs(),

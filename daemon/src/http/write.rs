@@ -279,7 +279,7 @@ pub(crate) fn write_failure(error: WriteError) -> Failure {
         }
         WriteError::TooManyOps { .. } => Kind::TooLarge,
         WriteError::NoOps => Kind::BadRequest,
-        WriteError::ReadOnly | WriteError::Forbidden { .. } => Kind::ReadOnly,
+        WriteError::ReadOnly => Kind::ReadOnly,
         WriteError::Storage(_) => Kind::Storage,
     };
     let mut failure = Failure::new(kind, message);

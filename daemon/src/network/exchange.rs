@@ -10,7 +10,7 @@ use super::clocks::ClockReading;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
 use chinwag_base::{
-    Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Rights, WallTime,
+    Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Role, WallTime,
 };
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
@@ -58,7 +58,7 @@ pub(super) enum Answer {
 #[derive(Debug, Clone)]
 pub(super) struct Introduced {
     pub(super) grant: Box<Grant>,
-    pub(super) rights: Rights,
+    pub(super) role: Role,
     pub(super) instance: u64,
     /// The instance that this end has sent.
     pub(super) own_instance: u64,
@@ -221,7 +221,7 @@ pub(super) async fn dial(
     let clock = Some(ClockReading::between(asked, theirs, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
     match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant, rights) => Ok(Introduced { grant, rights, instance, own_instance, clock }),
+        Admitted::Member(grant, role) => Ok(Introduced { grant, role, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -298,8 +298,8 @@ async fn decide(
     }
     let clock = hello.wall.map(|wall| ClockReading::heard(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
-        Admitted::Member(grant, rights) => (
-            Outcome::Admitted(Introduced { grant, rights, instance: hello.instance, own_instance, clock }),
+        Admitted::Member(grant, role) => (
+            Outcome::Admitted(Introduced { grant, role, instance: hello.instance, own_instance, clock }),
             None,
         ),
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
@@ -334,7 +334,7 @@ pub(super) mod tests {
 
     fn hello() -> Hello {
         let key = Keypair::from_secret([1; 32]);
-        let grant = Grant::by_root(&key, key.id(), Rights::Admin);
+        let grant = Grant::by_root(&key, key.id(), Role::Admin);
         Hello::new(OverlayId::of_root(&key.id()), 7, Proof::Grant(grant))
     }
 

@@ -264,11 +264,11 @@ impl Drop for Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::{Grant, Keypair, Rights};
+    use chinwag_base::{Grant, Keypair, Role};
 
     fn grant() -> Box<Grant> {
         let root = Keypair::from_secret([1; 32]);
-        Box::new(Grant::by_root(&root, root.id(), Rights::Member))
+        Box::new(Grant::by_root(&root, root.id(), Role::Member))
     }
 
     /// An inbox with these connected peers.
@@ -281,7 +281,7 @@ mod tests {
                 peer: peer.id,
                 path: crate::network::Path { route: chinwag_membership::Route::Near, address, dialled: true },
                 grant: grant(),
-                rights: Rights::Member,
+                role: Role::Member,
             };
             assert!(events.try_send((happening, Some(Arc::clone(peer)))).is_ok());
             assert!(matches!(inbox.try_next(), Some(Happening::Connected { .. })));

@@ -8,58 +8,22 @@ use super::INVITES;
 use super::rows::Row;
 use chinwag_base::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
-use chinwag_base::{InviteProof, NodeId, Patterns, Rights, WallTime};
+use chinwag_base::{InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
 /// What an invite gives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "StoredOffer", from = "StoredOffer")]
 pub(crate) struct Offer {
-    /// The joiner's rights.
-    pub(crate) rights: Rights,
+    /// The joiner's role.
+    pub(crate) role: Role,
     /// For how long after the invite's end, in milliseconds; `None` if for ever.
     pub(crate) for_ms: Option<u64>,
 }
 
 impl Offer {
     /// Membership for ever.
-    pub(crate) const MEMBER: Offer = Offer { rights: Rights::Member, for_ms: None };
-}
-
-/// An [`Offer`] as it is stored. The first three are encoded as a [`Role`](chinwag_base::Role), which is what earlier versions wrote.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-enum StoredOffer {
-    Reader,
-    Member,
-    Admin,
-    Guest(Rights, u64),
-    Limited(Patterns),
-}
-
-impl From<Offer> for StoredOffer {
-    fn from(Offer { rights, for_ms }: Offer) -> Self {
-        match (rights, for_ms) {
-            (rights, Some(ms)) => StoredOffer::Guest(rights, ms),
-            (Rights::Reader, None) => StoredOffer::Reader,
-            (Rights::Member, None) => StoredOffer::Member,
-            (Rights::Admin, None) => StoredOffer::Admin,
-            (Rights::Limited(patterns), None) => StoredOffer::Limited(patterns),
-        }
-    }
-}
-
-impl From<StoredOffer> for Offer {
-    fn from(stored: StoredOffer) -> Self {
-        let (rights, for_ms) = match stored {
-            StoredOffer::Reader => (Rights::Reader, None),
-            StoredOffer::Member => (Rights::Member, None),
-            StoredOffer::Admin => (Rights::Admin, None),
-            StoredOffer::Limited(patterns) => (Rights::Limited(patterns), None),
-            StoredOffer::Guest(rights, ms) => (rights, Some(ms)),
-        };
-        Offer { rights, for_ms }
-    }
+    pub(crate) const MEMBER: Offer = Offer { role: Role::Member, for_ms: None };
 }
 
 /// An open invite.

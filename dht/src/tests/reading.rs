@@ -4,7 +4,7 @@ use super::world::*;
 use crate::placement::Placement;
 use crate::testing::{self, NOW, node, replica, signer};
 use crate::*;
-use chinwag_base::{Core, Digest, Moment, NodeId, Rights};
+use chinwag_base::{Core, Digest, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Sets a value that expires after that time.
@@ -50,7 +50,7 @@ fn dht(peer_may_write: bool) -> Dht {
     dht.handle(Moment::ZERO, Input::Wall(NOW));
     dht.handle(
         Moment::ZERO,
-        Input::PeerUp { peer: node(2), rights: if peer_may_write { Rights::Member } else { Rights::Reader } },
+        Input::PeerUp { peer: node(2), role: if peer_may_write { Role::Member } else { Role::Reader } },
     );
     dht
 }
@@ -234,9 +234,9 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
         delayed: Some(Vec::new()),
         has_dropped: false,
     };
-    let member = |n| Member { node: node(n), alive: true, suspect: false, rights: Rights::Member, rtt: None };
+    let member = |n| Member { node: node(n), alive: true, suspect: false, role: Role::Member, rtt: None };
     owners.give(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
-    (3..=9).for_each(|n| owners.give(Moment::ZERO, Input::PeerUp { peer: node(n), rights: Rights::Member }));
+    (3..=9).for_each(|n| owners.give(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
     let mut at = Moment::ZERO + ms(1_000);
     let mut tick = |owners: &mut Owners, times, every| {
         for _ in 0..times {

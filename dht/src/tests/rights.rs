@@ -2,28 +2,27 @@
 
 use crate::testing::{NOW, change, node, put, replica, signer};
 use crate::*;
-use chinwag_base::{Core, Key, Moment, Rights, Value};
+use chinwag_base::{Core, Moment, Role, Value};
 use chinwag_crdt::Read;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-fn rights(node: u8) -> Rights {
+fn role(node: u8) -> Role {
     match node {
-        3 => Rights::Reader,
-        4 => Rights::Limited(BTreeSet::from(["k*".parse().unwrap()]).try_into().unwrap()),
-        _ => Rights::Member,
+        3 => Role::Reader,
+        _ => Role::Member,
     }
 }
 
-/// Node 1, connected to the member 2. Node 3 is a reader, node 4 may write `k*`, and node 9 isn't known.
+/// Node 1, connected to the member 2. Node 3 is a reader, and node 9 isn't known.
 fn owner() -> Dht {
     let mut dht = Dht::new(Config::default(), replica(1), signer(1).clone(), Vec::new(), 1, Moment::ZERO);
-    let member = |n| Member { node: node(n), alive: true, suspect: false, rights: rights(n), rtt: None };
+    let member = |n| Member { node: node(n), alive: true, suspect: false, role: role(n), rtt: None };
     for input in [
         Input::Wall(NOW),
-        Input::Members { members: (1..=4).map(member).collect() },
-        Input::PeerUp { peer: node(2), rights: Rights::Member },
-        Input::PeerUp { peer: node(3), rights: Rights::Reader },
+        Input::Members { members: (1..=3).map(member).collect() },
+        Input::PeerUp { peer: node(2), role: Role::Member },
+        Input::PeerUp { peer: node(3), role: Role::Reader },
     ] {
         outputs(&mut dht, input);
     }
@@ -78,22 +77,6 @@ fn a_readers_change_is_dropped_whichever_peer_passes_it_on() {
     // What a member has signed is valid from any peer.
     let next = change(&good, &Edit::Set(Value::new(b"next".as_slice()).unwrap()), 2, 2);
     assert_eq!(held_after(&mut dht, 3, next), BTreeSet::from(["next".to_owned()]));
-}
-
-#[test]
-fn a_limited_members_change_is_accepted_under_its_keys_only() {
-    let mut dht = owner();
-    let key = |text: &str| text.parse::<Key>().unwrap();
-    for (name, accepted) in [("k", true), ("other", false)] {
-        let cell = put(4, 1, "by the sensor");
-        let message = Message::Put {
-            question: Question(1),
-            record: Record::cell(key(name), cell, NOW),
-            passed_on: true,
-        };
-        outputs(&mut dht, Input::Message { from: node(2), message });
-        assert_eq!(dht.store().get(&RecordKey::Cell(key(name)).id(), NOW).is_some(), accepted, "{name}");
-    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::testing::{HERE, NOW, node, signer};
 use crate::{Ask, BatchId, Change, Config, Dht, Edit, Event, Held, Id, Input, Member, Outcome, Output};
 use crate::{Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
-use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Rights, Value, WallTime};
+use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{Read, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
@@ -128,15 +128,14 @@ impl World {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
             let input =
-                if up { Input::PeerUp { peer, rights: Rights::Member } } else { Input::PeerDown { peer } };
+                if up { Input::PeerUp { peer, role: Role::Member } } else { Input::PeerDown { peer } };
             self.handle(host(at), input);
         }
     }
 
     fn tell_members(&mut self) {
         let rtt = Some(HOP * 2);
-        let member =
-            |n: &u8| Member { node: node(*n), alive: true, suspect: false, rights: Rights::Member, rtt };
+        let member = |n: &u8| Member { node: node(*n), alive: true, suspect: false, role: Role::Member, rtt };
         let members: Vec<Member> = self.up().iter().map(member).collect();
         for n in self.up() {
             self.handle(host(n), Input::Members { members: members.clone() });

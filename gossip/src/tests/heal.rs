@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::{Event, Wait};
 use chinwag_base::limits::*;
-use chinwag_base::{Lane, Rights};
+use chinwag_base::{Lane, Role};
 use chinwag_crdt::Read;
 use std::time::Duration;
 
@@ -169,7 +169,7 @@ fn after_a_restart_both_sides_meet_as_for_the_first_time() {
     // Only one side notices that the connection was renewed.
     world.run(3_000 * MS);
     assert_eq!(world.gossip(0).peers().next().unwrap().behind, Some(0));
-    world.handle(0, crate::Input::PeerUp { peer: id(1), rights: Rights::Member });
+    world.handle(0, crate::Input::PeerUp { peer: id(1), role: Role::Member });
     assert_eq!(world.gossip(0).peers().next().unwrap().behind, None, "whatever was remembered is forgotten");
     world.run(100 * MS);
     world.rules.loss = 1.0;
@@ -187,10 +187,10 @@ fn a_mismatching_report_is_followed_by_the_whole_clock() {
     world.run(3_000 * MS);
     // Node 1 drops what it knows of node 0, which doesn't notice.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
-    world.handle(1, crate::Input::PeerUp { peer: id(0), rights: Rights::Member });
+    world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
     // The exchange that follows finds equality; that is dropped as well.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
-    world.handle(1, crate::Input::PeerUp { peer: id(0), rights: Rights::Member });
+    world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
     world.rules.loss = 1.0;
     world.write(0, vec![set("b", "1")]);
     world.write(1, vec![set("c", "1")]);

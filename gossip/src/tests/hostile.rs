@@ -6,7 +6,7 @@ use crate::{
     Wait, WriteError,
 };
 use chinwag_base::limits::*;
-use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId, Rights};
+use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Clock, Dot, Dots, Effect, Entry, Hlc, Row};
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,7 +219,7 @@ fn a_clock_too_large_for_one_report_is_sent_in_turns() {
     let recovered = Recovered { rows, ..Recovered::default() };
     let me = dot(0, 1, 1).replica;
     let mut gossip = Gossip::new(Config::default(), me, signer(), recovered, 1, Moment::from_millis(1));
-    gossip.handle(Moment::from_millis(1), Input::PeerUp { peer: id(1), rights: Rights::Member });
+    gossip.handle(Moment::from_millis(1), Input::PeerUp { peer: id(1), role: Role::Member });
     while gossip.poll_output().is_some() {}
     let mut heard = Clock::new();
     for turn in 0..2 {

@@ -9,9 +9,7 @@ use crate::{
 };
 use chinwag_base::codec;
 use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX};
-use chinwag_base::{
-    Digest, Generation, Keypair, Lane, Moment, NodeId, OverlayId, ReplicaId, Rights, WallTime,
-};
+use chinwag_base::{Digest, Generation, Keypair, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Entry, Op, Read, Replaced, Row, Signer};
 pub(super) use chinwag_world::World as _;
 use chinwag_world::{Due, Hosts};
@@ -282,8 +280,8 @@ impl World {
     pub(super) fn members(&self) -> Vec<Member> {
         let member = |n: usize| {
             let generation = Generation::new(self.nodes[n].life);
-            let rights = if self.readers.contains(&n) { Rights::Reader } else { Rights::Member };
-            Member { node: id(n), alive: self.is_up(n), generation, rights }
+            let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
+            Member { node: id(n), alive: self.is_up(n), generation, role }
         };
         (0..self.nodes.len()).map(member).collect()
     }
@@ -296,8 +294,8 @@ impl World {
         }
         self.number += 1;
         self.connections.insert(pair(a, b), self.number);
-        self.handle(a, Input::PeerUp { peer: id(b), rights: Rights::Member });
-        self.handle(b, Input::PeerUp { peer: id(a), rights: Rights::Member });
+        self.handle(a, Input::PeerUp { peer: id(b), role: Role::Member });
+        self.handle(b, Input::PeerUp { peer: id(a), role: Role::Member });
     }
 
     /// Connects a node with a peer that is down: messages to it vanish, and the test makes up those that come from it.
@@ -305,7 +303,7 @@ impl World {
         assert!(!self.is_up(impostor));
         self.number += 1;
         self.connections.insert(pair(node, impostor), self.number);
-        self.handle(node, Input::PeerUp { peer: id(impostor), rights: Rights::Member });
+        self.handle(node, Input::PeerUp { peer: id(impostor), role: Role::Member });
     }
 
     pub(super) fn connect_all(&mut self) {

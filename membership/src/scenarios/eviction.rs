@@ -2,7 +2,7 @@
 
 use crate::harness::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::{Eviction, Grant, Notice, Rights, Role, WallTime};
+use chinwag_base::{Eviction, Grant, Notice, Role, WallTime};
 use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -123,7 +123,7 @@ fn an_appointed_admin_forgets_members_until_it_is_evicted() {
     let appointed = grant(&founder(), 1, Role::Admin);
     network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(appointed.clone()))]));
     network.run(s(2));
-    assert_eq!(network.belief(3, 1).unwrap().rights, Rights::Admin);
+    assert_eq!(network.belief(3, 1).unwrap().role, Role::Admin);
     network.vanish(4);
     network.run(s(15));
     evict(&mut network, 1);

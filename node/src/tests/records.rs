@@ -93,7 +93,7 @@ fn a_node_signs_its_records_once_it_has_an_overlay() {
     let held = chinwag_dht::Held::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
     let mut world = World::new();
     let recovered = Recovered { records: vec![held], ..Recovered::default() };
-    let (a, b) = (world.join_as(1, Rights::Member, recovered), world.join(2));
+    let (a, b) = (world.join_as(1, Role::Member, recovered), world.join(2));
     world.connect(a, b);
     world.run(Duration::from_secs(90));
     assert_eq!(world.refused_signatures(), 0);

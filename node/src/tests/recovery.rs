@@ -10,7 +10,7 @@ fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
     for has_writes in [false, true] {
         let mut world = World::new();
         let (a, gone, mut build) = (world.join(1), world.join(3), None);
-        let b = world.join_with(2, Rights::Member, |config, me, now| {
+        let b = world.join_with(2, Role::Member, |config, me, now| {
             let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
             build = Some(builder);
             node

@@ -161,8 +161,8 @@ impl Scene {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         self.links.extend([(a, b), (b, a)]);
-        self.handle(a, Input::Connected { peer: b, rights: samples::role(b).into() });
-        self.handle(b, Input::Connected { peer: a, rights: samples::role(a).into() });
+        self.handle(a, Input::Connected { peer: b, role: samples::role(b) });
+        self.handle(b, Input::Connected { peer: a, role: samples::role(a) });
     }
 
     /// A step of the first node. The scene simulates its effect on the other nodes.

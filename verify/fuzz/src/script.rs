@@ -306,7 +306,7 @@ impl World {
     fn connect(&mut self, peer: NodeId) {
         if self.links.insert(peer) {
             let role = samples::role(peer);
-            self.handle(Input::Connected { peer, rights: role.into() });
+            self.handle(Input::Connected { peer, role });
         }
     }
 

@@ -79,7 +79,7 @@ pub enum Fact {
         /// The host.
         host: Host,
     },
-    /// A disk was damaged while no process ran on its host, or a hostile member with all rights has removed writes.
+    /// A disk was damaged while no process ran on its host, or a hostile member that may write has removed writes.
     Damaged {
         /// The host.
         host: Host,
@@ -92,7 +92,7 @@ pub enum Fact {
     Stored {
         /// The host.
         host: Host,
-        /// Whether its author has written it, as far as the author is correct, and may write the key.
+        /// Whether its author has written it, as far as the author is correct, and may write.
         is_genuine: bool,
     },
     /// A commit took values away that none of its entries removes, in a run with hostile members.

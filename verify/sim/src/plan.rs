@@ -54,21 +54,19 @@ pub struct Plan {
 pub struct Hostile {
     /// The host. No client writes there.
     pub host: Host,
-    /// Its rights.
-    pub rights: HostileRights,
+    /// Its role.
+    pub role: HostileRole,
     /// What it does.
     pub tricks: Vec<Trick>,
 }
 
-/// The rights of a hostile member.
+/// The role of a hostile member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum HostileRights {
-    /// None.
+pub enum HostileRole {
+    /// It may not write.
     Reader,
-    /// It may write `hostile/*`, which no client uses.
-    Limited,
-    /// It may write everything.
+    /// It may write.
     Member,
 }
 
@@ -351,9 +349,9 @@ impl Plan {
         self.hostile.iter().any(|hostile| hostile.host == host)
     }
 
-    /// Whether a hostile member may write everything.
+    /// Whether a hostile member may write.
     pub fn has_hostile_writer(&self) -> bool {
-        self.hostile.iter().any(|hostile| hostile.rights == HostileRights::Member)
+        self.hostile.iter().any(|hostile| hostile.role == HostileRole::Member)
     }
 
     /// Why the plan is invalid, if it is.

@@ -6,7 +6,7 @@
 
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRights, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
+    Action, DiskPlan, Hostile, HostileRole, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
     Wish,
 };
 use chinwag_membership::Profile;
@@ -160,10 +160,10 @@ fn draw_hostile(plan: &mut Plan) {
     let mut others: Vec<Host> = (1..plan.hosts).map(Host).filter(|host| !plan.gone.contains(host)).collect();
     others.shuffle(&mut rng);
     for host in others.into_iter().take((plan.hosts as usize / 5).max(1)) {
-        let rights = [HostileRights::Reader, HostileRights::Limited, HostileRights::Member];
-        let rights = *rights.choose(&mut rng).expect(NOT_EMPTY);
+        let role = [HostileRole::Reader, HostileRole::Member];
+        let role = *role.choose(&mut rng).expect(NOT_EMPTY);
         let tricks = TRICKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
-        plan.hostile.push(Hostile { host, rights, tricks });
+        plan.hostile.push(Hostile { host, role, tricks });
         plan.steps.retain(|step| !step.action.is_work() || !step.action.hosts().contains(&host));
     }
 }

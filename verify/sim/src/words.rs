@@ -163,7 +163,7 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
             M::Left { id, .. } => format!("{} has left", name(world, id)),
             M::Reaped { id, .. } => format!("forgets {}", name(world, id)),
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
-            M::Granted { id, rights, .. } => format!("{} is {rights}", name(world, id)),
+            M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
             M::SelfStalled { ms } => format!("detects its own stall of {ms} ms"),
             M::Diverged { peer, .. } => format!("and {} reconcile their views", name(world, peer)),

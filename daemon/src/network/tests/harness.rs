@@ -100,8 +100,8 @@ impl Admission for Book {
             match proof {
                 Proof::Grant(grant) => {
                     grant.verify(overlay, peer)?;
-                    let rights = grant.rights().clone();
-                    Ok(Admitted::Member(Box::new(grant), rights))
+                    let role = grant.role();
+                    Ok(Admitted::Member(Box::new(grant), role))
                 }
                 Proof::Invite(shown) => {
                     // As if it were written to disk.

@@ -92,7 +92,7 @@ pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Res
     world.tell_members(&writers);
     world.connect(0, 1);
     for peer in writers {
-        world.handle(1, Input::PeerUp { peer, rights: chinwag_base::Rights::Member });
+        world.handle(1, Input::PeerUp { peer, role: chinwag_base::Role::Member });
     }
     world.run(MEET);
     ensure!(world.are_equal(0, 1), "the two replicas begin with the same");

@@ -7,7 +7,7 @@
 use super::material::{WALL_MS, node, signer};
 use crate::cost;
 use crate::membership::network::Network;
-use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, Rights, WallTime};
+use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, Role, WallTime};
 use chinwag_crdt::{Dot, Op};
 use chinwag_gossip::{
     BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, Recovered, RequestId, Wait,
@@ -194,7 +194,7 @@ impl World {
         let lives = (0..self.len()).map(|number| self.gossip(number).replica().me());
         let lives = lives.map(|me| (me.node, me.generation));
         let phantoms = phantoms.iter().map(|node| (*node, Generation::default()));
-        let member = |(node, generation)| Member { node, alive: true, generation, rights: Rights::Member };
+        let member = |(node, generation)| Member { node, alive: true, generation, role: Role::Member };
         let members: Vec<Member> = lives.chain(phantoms).map(member).collect();
         for number in 0..self.len() {
             self.handle(number, Input::Members { members: members.clone() });
@@ -204,8 +204,8 @@ impl World {
     /// Connects two replicas.
     pub fn connect(&mut self, a: usize, b: usize) {
         let (a_id, b_id) = (self.id(a), self.id(b));
-        self.handle(a, Input::PeerUp { peer: b_id, rights: Rights::Member });
-        self.handle(b, Input::PeerUp { peer: a_id, rights: Rights::Member });
+        self.handle(a, Input::PeerUp { peer: b_id, role: Role::Member });
+        self.handle(b, Input::PeerUp { peer: a_id, role: Role::Member });
     }
 
     /// Connects all replicas to each other.

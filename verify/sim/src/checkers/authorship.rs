@@ -1,7 +1,7 @@
-//! Members store an entry only if its author has written it and may write its key.
+//! Members store an entry only if its author has written it and may write.
 //!
 //! A hostile member can sign entries with its own key only. So no entry in the name of a correct member differs from
-//! what that member has written, and none of a reader, or of a limited member beyond its patterns, reaches another disk.
+//! what that member has written, and none of a reader reaches another disk.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};

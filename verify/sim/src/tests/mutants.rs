@@ -2,7 +2,7 @@
 
 use crate::observation::Host;
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRights, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
+    Action, DiskPlan, Hostile, HostileRole, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
     Wish,
 };
 use crate::run::{run, run_in};
@@ -536,13 +536,13 @@ fn an_oversized_frame_is_detected() {
 }
 
 /// Short logs and a hostile member, which is evicted while it runs. Then a correct member restarts.
-fn attacked(rights: HostileRights, trick: Trick) -> [Plan; 2] {
+fn attacked(role: HostileRole, trick: Trick) -> [Plan; 2] {
     [1, 3].map(|seed| {
         let host = Host(1);
         let mut plan =
             with(seed, &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })]);
         (plan.state.log_bytes, plan.heal_ms) = (500, 48_000);
-        plan.hostile = vec![Hostile { host: Host(5), rights, tricks: vec![trick] }];
+        plan.hostile = vec![Hostile { host: Host(5), role, tricks: vec![trick] }];
         plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
         plan
     })
@@ -567,7 +567,7 @@ impl Saboteur for SignsAnew {
 
 #[test]
 fn an_accepted_forgery_is_detected() {
-    killed_by("authorship", &attacked(HostileRights::Reader, Trick::Forge), || SignsAnew);
+    killed_by("authorship", &attacked(HostileRole::Reader, Trick::Forge), || SignsAnew);
 }
 
 /// Doesn't save the values that whole cells replace.
@@ -584,7 +584,7 @@ impl Saboteur for SavesNothing {
 
 #[test]
 fn an_unsaved_erasure_is_detected() {
-    killed_by("erasure", &attacked(HostileRights::Member, Trick::Erase), || SavesNothing);
+    killed_by("erasure", &attacked(HostileRole::Member, Trick::Erase), || SavesNothing);
 }
 
 /// Loses its roll with a restart, and ignores the notices of peers from then on.
@@ -608,5 +608,5 @@ impl Saboteur for ForgetsEvictions {
 
 #[test]
 fn a_forgotten_eviction_is_detected() {
-    killed_by("eviction", &attacked(HostileRights::Member, Trick::Write), ForgetsEvictions::default);
+    killed_by("eviction", &attacked(HostileRole::Member, Trick::Write), ForgetsEvictions::default);
 }

@@ -6,9 +6,9 @@
 use super::World;
 use super::machine::{FOUNDER, Machine, keypair, overlay};
 use crate::observation::{Fact, Host, Lost, Request};
-use crate::plan::{Hostile as Plan, HostileRights, Trick};
+use crate::plan::{Hostile as Plan, HostileRole, Trick};
 use crate::sabotage::Saboteur;
-use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Rights, Value};
+use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Role, Value};
 use chinwag_crdt::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Promise, Read, Replaced, Row, Signer,
 };
@@ -221,17 +221,13 @@ fn entries(rows: &[Row]) -> impl Iterator<Item = &Arc<Entry>> {
     rows.iter().flat_map(|row| if let Row::Bundle(bundle) = row { bundle.entries() } else { &[] })
 }
 
-/// The rights of a host.
-pub(super) fn rights(plan: &crate::plan::Plan, host: Host) -> Rights {
+/// The role of a host.
+pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
     let hostile = plan.hostile.iter().find(|hostile| hostile.host == host);
-    match hostile.map(|hostile| hostile.rights) {
-        _ if host == FOUNDER => Rights::Admin,
-        None | Some(HostileRights::Member) => Rights::Member,
-        Some(HostileRights::Reader) => Rights::Reader,
-        Some(HostileRights::Limited) => {
-            let own = BTreeSet::from(["hostile/*".parse().expect("a pattern, because it is short")]);
-            Rights::Limited(own.try_into().expect("patterns, because there is one"))
-        }
+    match hostile.map(|hostile| hostile.role) {
+        _ if host == FOUNDER => Role::Admin,
+        None | Some(HostileRole::Member) => Role::Member,
+        Some(HostileRole::Reader) => Role::Reader,
     }
 }
 
@@ -269,11 +265,11 @@ impl World {
             }
             return;
         }
-        // Unknown authors are accepted from members that may write the key themselves.
+        // Unknown authors are accepted from members that may write themselves.
         let mut hostile = self.plan.hostile.iter().map(|hostile| hostile.host);
         let may_write = match author {
-            Some(author) => rights(&self.plan, author).may_write(&entry.key),
-            None => hostile.any(|host| rights(&self.plan, host).may_write(&entry.key)),
+            Some(author) => role(&self.plan, author).may_write(),
+            None => hostile.any(|host| role(&self.plan, host).may_write()),
         };
         self.observe(Fact::Stored { host, is_genuine: may_write });
         if known.is_none() && may_write {
@@ -304,7 +300,7 @@ impl World {
     }
 
     /// Values that whole cells are about to take away here, and that are saved before. Their loss is excused only if a
-    /// hostile member may write everything.
+    /// hostile member may write.
     pub(crate) fn note_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
             return;

@@ -3,7 +3,7 @@
 use super::disk::Disk;
 use super::happening::{ConnectionId, Happening, Life};
 use crate::observation::{Host, Request, Stop};
-use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Rights, WallTime};
+use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::{Dot, Row};
 use chinwag_dht::{Change, Id};
 use chinwag_node::Node;
@@ -101,9 +101,9 @@ pub(crate) fn overlay() -> OverlayId {
 }
 
 impl Machine {
-    pub(crate) fn new(host: Host, rights: Rights, booted: Duration) -> Self {
+    pub(crate) fn new(host: Host, role: Role, booted: Duration) -> Self {
         let keypair = keypair(host);
-        let grant = Grant::by_root(&root(), keypair.id(), rights);
+        let grant = Grant::by_root(&root(), keypair.id(), role);
         let octets = (host.0 + 1).to_be_bytes();
         let ip = core::net::Ipv4Addr::new(10, octets[1], octets[2], octets[3]);
         Machine {

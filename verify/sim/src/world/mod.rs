@@ -103,7 +103,7 @@ impl World {
             .map(|n| {
                 Machine::new(
                     Host(n),
-                    hostile::rights(&plan, Host(n)),
+                    hostile::role(&plan, Host(n)),
                     Duration::from_millis(rng.random_range(0..1_000_000)),
                 )
             })
