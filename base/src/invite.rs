@@ -24,8 +24,6 @@ use std::fmt;
 use std::str::FromStr;
 
 const PREFIX: &str = "cw2";
-/// Its tokens had 181 characters. They live for minutes, so none is worth reading.
-const OLD_PREFIX: &str = "cw1";
 /// The command that `chinwag invite` prints before the token: it may be pasted as well.
 const COMMAND: &str = "chinwagjoin";
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
@@ -213,11 +211,8 @@ pub enum InviteError {
     #[error("not an invite: a token starts with {PREFIX} and the overlay's name")]
     NotAToken,
     /// The version is not ours.
-    #[error("this invite was made by a newer chinwag, and this one cannot read it")]
+    #[error("this invite was made by another version of chinwag, and this one cannot read it")]
     Version,
-    /// Of a version that is no longer read.
-    #[error("this invite was made by an older chinwag, whose invites are no longer read")]
-    Old,
     /// It looks like a token, but the checksum is wrong.
     #[error("the invite is mistyped or cut short: its checksum does not fit")]
     Mistyped,
@@ -247,11 +242,7 @@ impl FromStr for Invite {
         // Dashes do not matter, but for the first, which ends the overlay's name.
         let (head, body) = text.split_once('-').unwrap_or((&text, ""));
         let Some(name) = head.strip_prefix(PREFIX) else {
-            return Err(match has_version(head) {
-                false => InviteError::NotAToken,
-                true if head.starts_with(OLD_PREFIX) => InviteError::Old,
-                true => InviteError::Version,
-            });
+            return Err(if has_version(head) { InviteError::Version } else { InviteError::NotAToken });
         };
         if body.is_empty() {
             return Err(InviteError::Mistyped);
@@ -449,7 +440,6 @@ mod tests {
         assert_eq!(token.replace('-', "").parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!("CW2".parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!(token.replacen("cw2", "cw3", 1).parse::<Invite>(), Err(InviteError::Version));
-        assert_eq!(token.replacen("cw2", "cw1", 1).parse::<Invite>(), Err(InviteError::Old));
         assert_eq!(token[..token.len() - 1].parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!("cw2home-ÄÖÜÄÖÜ".parse::<Invite>(), Err(InviteError::Mistyped));
         assert_eq!(token.replacen("home", "hone", 1).parse::<Invite>(), Err(InviteError::Mistyped));

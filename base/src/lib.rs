@@ -92,6 +92,6 @@ pub trait Core {
 pub struct RequestId(pub u64);
 
 /// The wire protocol version of this build.
-pub const PROTOCOL_VERSION: u16 = 3;
+pub const PROTOCOL_VERSION: u16 = 4;
 /// The oldest wire protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 3;
+pub const PROTOCOL_VERSION_MIN: u16 = 4;

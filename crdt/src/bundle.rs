@@ -40,7 +40,7 @@ impl TryFrom<Fields> for Bundle {
     }
 }
 
-/// An entry that isn't signed, as in a store of an earlier version. It is applied, and not sent to other members.
+/// An entry in a bundle without a signature, for a replica that is used without a [`Signer`]. It is never sent to other members.
 impl From<Arc<Entry>> for Bundle {
     fn from(entry: Arc<Entry>) -> Self {
         Bundle { entries: vec![entry], signature: UNSIGNED }
@@ -95,7 +95,7 @@ impl Bundle {
         self.entries.get(usize::try_from(at).ok()?).filter(|entry| entry.dot == dot)
     }
 
-    /// Whether it may be sent to other members. Entries of an earlier version, and of a node without an overlay, have no signature.
+    /// Whether it may be sent to other members. Entries of a node without an overlay have no signature.
     pub fn is_signed(&self) -> bool {
         self.signature != UNSIGNED
     }

@@ -50,7 +50,7 @@ impl CellStore {
                     self.note_replaced(key, self.cell(key), &gone, &new, &mut replaced);
                 }
             }
-            Row::Write(_) | Row::Bundle(_) | Row::Covered | Row::Broken | Row::Forsaken | Row::Lost => {}
+            Row::Bundle(_) | Row::Covered | Row::Broken | Row::Forsaken | Row::Lost => {}
         }
         replaced
     }

@@ -529,7 +529,6 @@ impl Replica {
             self.log.skip_to(position);
         }
         match row {
-            Row::Write(entry) => return self.replay_bundle(position, Arc::new(entry.into())),
             Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
             _ if position <= self.recovered => return false,
             Row::Promised(promise) => drop(self.promise(promise)),

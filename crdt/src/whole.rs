@@ -10,7 +10,7 @@
 //! contains the cells of one range of the state and names that range: absence counts only within it.
 
 use crate::read::Sibling;
-use crate::{Bundle, Cell, Clock, Dot, Entry, Hlc, Lease, Refusal, Run};
+use crate::{Bundle, Cell, Clock, Dot, Hlc, Lease, Refusal, Run};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, SLICE_CELLS_MAX};
 use chinwag_base::{Digest, Key, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
@@ -110,8 +110,6 @@ pub struct Slice {
 /// One row of the log on disk. Replaying all rows in order restores the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
-    /// An entry was applied that isn't signed. Only stores of earlier versions have such rows.
-    Write(Arc<Entry>),
     /// A session for whole cells started ([`Replica::promise`](crate::Replica::promise)).
     Promised(Promise),
     /// Some cells were merged ([`Replica::join`](crate::Replica::join)).

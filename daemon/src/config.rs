@@ -42,9 +42,6 @@ pub struct DaemonArgs {
     /// Join an overlay first: an invite, or @FILE to wait for a file that holds one
     #[arg(long, value_name = "INVITE", env = "CHINWAG_JOIN", hide_env_values = true)]
     pub join: Option<String>,
-    /// Has no effect: with --join, a data directory that has keys is refused, and the error names `chinwag join --merge`
-    #[arg(long, requires = "join", hide = true)]
-    pub merge: bool,
     /// Tag this member, for example role=db; may be repeated [default: none]
     #[arg(long, value_name = "NAME=VALUE", env = "CHINWAG_TAGS", value_delimiter = ',')]
     pub tag: Vec<Tag>,
@@ -432,10 +429,7 @@ impl JoinBy {
 pub fn parse_invite(text: &str) -> Result<Invite, Failure> {
     text.parse().map_err(|e: chinwag_base::InviteError| {
         let hint = match e {
-            chinwag_base::InviteError::Version => "upgrade this chinwag",
-            chinwag_base::InviteError::Old => {
-                "upgrade chinwag on the machine that made it, and make a new one there: chinwag invite"
-            }
+            chinwag_base::InviteError::Version => "run the same version of chinwag on both machines",
             _ => "copy the whole token that `chinwag invite` printed on the other machine",
         };
         Failure::new(Kind::InviteMistyped, e.to_string()).hint(hint)

@@ -45,11 +45,6 @@ pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
     <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
 }
 
-/// A row of the log of format 1, written again.
-pub fn entry_row(row: &[u8]) -> Option<Vec<u8>> {
-    chinwag_crdt::Entry::from_row(row).ok().map(|entry| entry.to_row())
-}
-
 /// A row of the address book, written again.
 pub fn member_row(row: &[u8]) -> Option<Vec<u8>> {
     Record::from_row(row).ok().map(|record| record.to_row())
@@ -125,7 +120,7 @@ mod tests {
                 prop_assert!(frames.iter().all(|frame| (1..=of.frame_bytes_max()).contains(&frame.len())));
                 prop_assert_eq!(lane(of, &bytes, usize::MAX), (frames, goodbye));
             }
-            for read in [entry_row, member_row, invite_row] {
+            for read in [log_row, member_row, invite_row] {
                 prop_assert_eq!(read(&bytes), None, "a checksum is not right by chance");
                 if let Some(written) = read(&row(&bytes)) {
                     prop_assert_eq!(read(&written), Some(written));

@@ -37,6 +37,8 @@ use std::time::{Duration, Instant};
 const ENDING_MAX: Duration = Duration::from_millis(400);
 /// Size limit of keys and papers. A grant takes less than a kilobyte, so a larger file is damaged.
 const PAPERS_BYTES_MAX: u64 = 64 * 1024;
+/// The version of `overlay.toml`.
+const PAPERS_FORMAT: u64 = 2;
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -64,6 +66,7 @@ impl Papers {
     /// The text of `overlay.toml`.
     pub(crate) fn to_text(&self) -> String {
         let file = PapersFile {
+            format: PAPERS_FORMAT,
             name: self.name.clone(),
             id: self.overlay().to_string(),
             role: self.grant.role(),
@@ -89,10 +92,37 @@ impl Papers {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PapersFile {
+    format: u64,
     name: OverlayName,
     id: String,
     role: Role,
     grant: String,
+}
+
+/// The format of an `overlay.toml` of any version; `None` if the text is no such file. Format 1 has no number.
+fn papers_format(text: &str) -> Option<u64> {
+    let file: toml::Table = text.parse().ok()?;
+    match file.get("format") {
+        Some(format) => format.as_integer()?.try_into().ok(),
+        None => file.contains_key("grant").then_some(1),
+    }
+}
+
+/// The error for a file of a data directory whose format is `found`, where this build reads only `ours`.
+pub(crate) fn other_format(path: &Path, found: u64, ours: u64) -> Failure {
+    let (version, hint) = if found > ours {
+        ("a newer", "run the newer chinwagd again, or another data directory: --data DIR")
+    } else {
+        (
+            "an older",
+            "with the older programs run `chinwag export > FILE`; then start this one with a new directory \
+             (--data DIR), found or join an overlay, and run `chinwag import FILE`",
+        )
+    };
+    Failure::new(Kind::Storage, format!("{} was written by {version} chinwagd", path.display()))
+        .because(format!("its format is {found}, this build reads {ours}"))
+        .because("it has been left as it is")
+        .hint(hint)
 }
 
 /// The default data directory: `$CHINWAG_DATA`, else `$XDG_DATA_HOME/chinwag`, else `~/.local/share/chinwag`.
@@ -364,6 +394,9 @@ impl Home {
     pub fn papers(&self) -> Result<Option<Papers>, Failure> {
         let path = self.dir.join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
+        if let Some(found) = papers_format(&text).filter(|found| *found != PAPERS_FORMAT) {
+            return Err(other_format(&path, found, PAPERS_FORMAT));
+        }
         let damaged = |why: String| {
             Failure::new(Kind::Storage, format!("{} is damaged", path.display()))
                 .because(why)
@@ -602,6 +635,17 @@ mod tests {
     }
 
     #[test]
+    fn papers_of_another_format_are_not_called_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::open(dir.path()).unwrap();
+        for (text, says) in [("grant = \"00\"", "an older chinwagd"), ("format = 1000", "a newer chinwagd")] {
+            fs::write(dir.path().join("overlay.toml"), text).unwrap();
+            let error = home.papers().unwrap_err();
+            assert!(error.message.contains(says), "{error}");
+        }
+    }
+
+    #[test]
     fn damaged_files_are_reported_and_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let home = Home::open(dir.path()).unwrap();
@@ -611,7 +655,7 @@ mod tests {
             "",
             "name = \"home\"",
             "nonsense",
-            "name = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
+            "format = 2\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
         ] {
             fs::write(&papers, text).unwrap();
             let error = home.papers().unwrap_err();

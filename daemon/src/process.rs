@@ -38,7 +38,7 @@ const STARTING_MAX: Duration = Duration::from_secs(3);
 /// Bytes of the log that are searched for the error of a failed start.
 const ERROR_BYTES_MAX: u64 = 16 * 1024;
 /// Flags of [`DaemonArgs`] that change nothing in a running daemon, or are refused. All others need a restart.
-const NO_SETTINGS: [&str; 7] = ["data", "name", "join", "merge", "init", "detach", "lab"];
+const NO_SETTINGS: [&str; 6] = ["data", "name", "join", "init", "detach", "lab"];
 
 /// Founds an overlay in the home `data`, whose daemon must not be running. Returns this node's papers, its id and the root code. Without
 /// `keeps_root` the code is nowhere else.

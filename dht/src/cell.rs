@@ -23,10 +23,8 @@ mod edit;
 mod item;
 mod removals;
 mod signatures;
-mod unsigned;
 
 pub use edit::{CellError, Edit};
-pub(crate) use unsigned::UnsignedCell;
 
 use crate::context::Context;
 use chinwag_base::WallTime;

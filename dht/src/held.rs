@@ -1,16 +1,15 @@
 //! An owner's index row, and joining two rows of one key.
 
-use crate::cell::{Cell, CellError, UnsignedCell};
+use crate::cell::{Cell, CellError};
 use crate::record::{Content, Record, RecordKey, ValidRecord};
 use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS};
 use chinwag_base::{Digest, NodeId, WallTime, codec};
 use chinwag_crdt::Signer;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The content of a row.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(from = "OnDisk<Cell>")]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
     /// The cell.
     Cell(Cell),
@@ -19,37 +18,6 @@ pub enum Body {
         /// Its length in bytes.
         len: u32,
     },
-}
-
-/// The content of a row on disk.
-#[derive(Serialize, Deserialize)]
-enum OnDisk<C> {
-    /// Of an earlier version. It is read, and never written.
-    Unsigned(UnsignedCell),
-    Blob {
-        len: u32,
-    },
-    Cell(C),
-}
-
-impl From<OnDisk<Cell>> for Body {
-    fn from(row: OnDisk<Cell>) -> Self {
-        match row {
-            OnDisk::Unsigned(cell) => Body::Cell(cell.into()),
-            OnDisk::Blob { len } => Body::Blob { len },
-            OnDisk::Cell(cell) => Body::Cell(cell),
-        }
-    }
-}
-
-impl Serialize for Body {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let row = match self {
-            Body::Cell(cell) => OnDisk::Cell(cell),
-            Body::Blob { len } => OnDisk::Blob { len: *len },
-        };
-        row.serialize(serializer)
-    }
 }
 
 /// An index row: a record without a blob's bytes.
@@ -99,7 +67,7 @@ impl Held {
     }
 
     /// Signs what has no signature, as the member that holds it. Returns whether there was anything: in a row that was stored
-    /// by an earlier version, or before this node had joined its overlay.
+    /// before this node had joined its overlay.
     pub(crate) fn sign(&mut self, signer: &Signer) -> bool {
         let (RecordKey::Cell(key), Body::Cell(cell)) = (&self.key, &mut self.body) else { return false };
         let is_new = cell.sign(key, signer);
@@ -168,34 +136,11 @@ impl Held {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cell::Edit;
     use crate::testing::{HERE, NOW, replica, signer};
     use crate::{Change, Config, Dht, Input, Output};
-    use chinwag_base::{Core, Moment, ReplicaId, Value};
-    use chinwag_crdt::{Dot, Read, Verifier};
-
-    /// Rows of a version without signatures, as hexadecimal digits. The nodes with the ids 1, 1, … and 2, 2, … had added a plum
-    /// and a pear to a set, and removed an apple; the second one had replaced a register's value.
-    const FRUIT: &str = concat!(
-        "010566727569740002010101010101010101010101010101010101010101010101010101010101010101030104706c756d000202020202",
-        "020202020202020202020202020202020202020202020202020202010201047065617201fd09505c18a301000002010101010101010101",
-        "01010101010101010101010101010101010101010101010102010103030202020202020202020202020202020202020202020202020202",
-        "02020202020201010202010101010101010101010101010101010101010101010101010101010101010100",
-    );
-    const MOTTO: &str = concat!(
-        "01056d6f74746f00010202020202020202020202020202020202020202020202020202020202020202010200fc000005000374776f0002",
-        "01010101010101010101010101010101010101010101010101010101010101010101010102020202020202020202020202020202020202",
-        "0202020202020202020202020201010102010101010101010101010101010101010101010101010101010101010101010100",
-    );
-
-    fn row(digits: &str) -> Held {
-        let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-        let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
-        codec::decode::<10_000, Held>(&bytes).unwrap()
-    }
-
-    fn shown(held: &Held) -> Read {
-        held.cell().unwrap().read().unwrap()
-    }
+    use chinwag_base::{Core, Moment, Value};
+    use chinwag_crdt::{Dot, Hlc, Verifier};
 
     /// What the node stores after it has recovered these rows.
     fn rewritten(n: u8, rows: Vec<Held>) -> Vec<Held> {
@@ -214,28 +159,17 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_an_earlier_version_are_signed_once_by_each_holder() {
-        let rows = vec![row(FRUIT), row(MOTTO)];
-        let value = |text: &str| Value::new(text.as_bytes()).unwrap();
-        assert_eq!(shown(&rows[0]), Read::Set(vec![value("pear"), value("plum")]));
-        assert!(matches!(shown(&rows[1]), Read::Register { value: shown, .. } if shown == value("two")));
-        let [mut ours, theirs] = [3, 4].map(|n| rewritten(n, rows.clone()));
-        for held in ours.iter().chain(&theirs) {
-            let before = rows.iter().find(|row| row.key == held.key).unwrap();
-            assert_eq!((shown(held), held.expires), (shown(before), before.expires));
-            assert!(held.to_record(None).unwrap().is_genuine(&Verifier::default(), HERE));
-            assert_eq!(codec::decode::<10_000, Held>(&codec::encode(held)).as_ref(), Ok(held));
-        }
-        assert_eq!(rewritten(3, ours.clone()), [], "they are signed already");
-        // Owners that have signed the same rows agree, and what was removed stays removed.
-        for (ours, theirs) in ours.iter_mut().zip(theirs) {
-            let mut joined = theirs.clone();
-            joined.join(ours, NOW).unwrap();
-            ours.join(&theirs, NOW).unwrap();
-            assert_eq!(*ours, joined);
-            let removed = Dot::new(ReplicaId { node: NodeId::from_bytes([1; 32]), ..replica(1) }, 1);
-            assert!(ours.cell().unwrap().context().contains(removed));
-            assert_eq!(ours.cell().unwrap().author(&removed), None);
-        }
+    fn a_row_from_before_the_join_is_signed_once() {
+        let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
+        let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
+        let key = RecordKey::Cell("motto".parse().unwrap());
+        let row = Held { key, publisher: cell.publisher(), body: Body::Cell(cell), expires: None };
+        let is_genuine = |held: &Held| held.to_record(None).unwrap().is_genuine(&Verifier::default(), HERE);
+        assert!(!is_genuine(&row));
+
+        let signed = rewritten(3, vec![row.clone()]);
+        assert!(is_genuine(&signed[0]));
+        assert_eq!(signed[0].cell().unwrap().read(), row.cell().unwrap().read());
+        assert_eq!(rewritten(3, signed), [], "it is signed already");
     }
 }

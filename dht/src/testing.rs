@@ -62,7 +62,7 @@ pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
                     seen.plan(&edit((who, counter)), dot, Hlc::new(counter, 0), end(counter))
                 };
                 if let Ok(mut change) = change {
-                    // Owners sign the writes of others that an earlier version has stored.
+                    // A node that has changed its key before it joined signs dots of the old key.
                     change.sign(&"k".parse().unwrap(), signer(if other == 0 { who } else { other }));
                     cell.join(&change).unwrap();
                 }

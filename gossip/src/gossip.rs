@@ -72,17 +72,14 @@ impl Gossip {
     }
 }
 
-/// A recovered row with a valid signature, if it has entries of this node. They may stem from an earlier version, which signed
-/// nothing, or from before this node joined its overlay. Peers that lack unsigned entries of others receive whole cells.
+/// Signs a recovered bundle of this node again: it may have been written before the node joined its overlay.
 fn sign_own(row: Row, me: NodeId, signer: &Signer) -> Row {
-    let entries = match &row {
-        Row::Write(entry) => std::slice::from_ref(entry),
-        Row::Bundle(bundle) => bundle.entries(),
-        _ => return row,
-    };
-    let is_own = entries.iter().all(|entry| entry.dot.replica.node == me);
-    let signed = if is_own { signer.sign(entries).pop() } else { None };
-    signed.map_or(row, Row::Bundle)
+    match &row {
+        Row::Bundle(bundle) if bundle.author() == me => {
+            signer.sign(bundle.entries()).pop().map_or(row, Row::Bundle)
+        }
+        _ => row,
+    }
 }
 
 impl Core for Gossip {

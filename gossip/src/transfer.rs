@@ -527,7 +527,7 @@ impl Transfer {
         for (from, row) in rows.rows {
             let replica = state.replica_mut();
             let changed = match row {
-                Row::Write(_) | Row::Bundle(_) | Row::Lost => Vec::new(),
+                Row::Bundle(_) | Row::Lost => Vec::new(),
                 Row::Promised(promise) => {
                     // It was checked when the promise arrived.
                     let _ = state.acknowledged(from, &promise.clock);

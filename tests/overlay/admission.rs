@@ -62,8 +62,7 @@ async fn every_bad_invite_is_told_apart() {
         .says("try: copy the whole");
     join("beta", &token[..token.len() - 6]).await.exits(2).says("mistyped or cut short");
     join("beta", "hello").await.exits(2).says("not an invite: a token starts with cw2");
-    join("beta", &token.replacen("cw2", "cw9", 1)).await.exits(2).says("made by a newer chinwag");
-    join("beta", &token.replacen("cw2", "cw1", 1)).await.exits(2).says("made by an older chinwag");
+    join("beta", &token.replacen("cw2", "cw9", 1)).await.exits(2).says("made by another version of chinwag");
 
     // Expired.
     let request = InviteRequest { expires_s: Some(1), ..InviteRequest::default() };

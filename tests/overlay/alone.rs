@@ -37,7 +37,7 @@ async fn only_the_join_command_brings_keys_into_an_overlay() {
     assert_eq!(refused.kind, Kind::HasKeys);
     assert!(refused.tries[0].starts_with("chinwag join TOKEN --merge --data /"), "{refused}");
     solo.kill_9();
-    let told = ground.chinwagd_ends("solo", &["--join", &token, "--merge"]).await.exits(4);
+    let told = ground.chinwagd_ends("solo", &["--join", &token]).await.exits(4);
     told.says("this daemon holds 2 keys of its own").says("try: chinwag join TOKEN --merge --data /");
 
     // The refusals have not used the invite up.

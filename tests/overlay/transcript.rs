@@ -97,13 +97,13 @@ mod checked {
     #[tokio::test]
     async fn a_session_that_went_otherwise_is_noticed() {
         let ground = Ground::new();
-        plays(&ground, "$ chinwag version\nchinwag [..], protocol 3").await;
+        plays(&ground, "$ chinwag version\nchinwag [..], protocol 4").await;
         for wrong in [
             "$ chinwag version\nchinwag [..], protocol 1",
             "$ chinwag version",
-            "$ chinwag version\nchinwag [..], protocol 3\n? 1",
-            "$ chinwag version\nchinwag [..], protocol 3\nand more",
-            "$ chinwag version --json\nchinwag [..], protocol 3",
+            "$ chinwag version\nchinwag [..], protocol 4\n? 1",
+            "$ chinwag version\nchinwag [..], protocol 4\nand more",
+            "$ chinwag version --json\nchinwag [..], protocol 4",
         ] {
             let ground = Ground::new();
             let played = tokio::spawn(async move { plays(&ground, wrong).await });

@@ -11,8 +11,8 @@ async fn a_lone_daemon_in_text() {
         &ground,
         r#"
         $ chinwag version
-        chinwag  0.1.0, protocol 3
-        chinwagd 0.1.0, protocol 3
+        chinwag  0.1.0, protocol 4
+        chinwagd 0.1.0, protocol 4
         $ chinwag keys
 
         $ chinwag set greeting hello
@@ -84,7 +84,7 @@ async fn a_lone_daemon_in_text() {
         NAME     STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST     ADDRESS
         alpha *  alive  –    1    –      –       0  [..]       –
         $ chinwag status
-        alpha    healthy · up [..] · no overlay · chinwagd 0.1.0, protocol 3
+        alpha    healthy · up [..] · no overlay · chinwagd 0.1.0, protocol 4
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
@@ -103,7 +103,7 @@ async fn a_lone_daemon_in_json() {
         &ground,
         r#"
         $ chinwag --json version
-        {"schema":"chinwag.versions/1","version":"0.1.0","protocol":3,"protocol_min":3,"daemon":{"version":"0.1.0","protocol":3,"protocol_min":3}}
+        {"schema":"chinwag.versions/1","version":"0.1.0","protocol":4,"protocol_min":4,"daemon":{"version":"0.1.0","protocol":4,"protocol_min":4}}
 
         $ chinwag --json set greeting hello
         {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"set","key":"greeting","value":"hello"}]}
@@ -140,7 +140,7 @@ async fn a_lone_daemon_in_json() {
         $ chinwag --json members
         {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
-        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":3,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"left":0},"phi_highest":null,"keys":2,"digest":"[..]","in_step":{"peers":0,"of":0},"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
+        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"left":0},"phi_highest":null,"keys":2,"digest":"[..]","in_step":{"peers":0,"of":0},"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
         ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    makes one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
         ? 4
@@ -176,7 +176,7 @@ async fn three_members_in_text() {
         $ chinwag -n beta set k w --wait all
         k = "w" · on 3 of 3 members after [..]
         $ chinwag -n beta status
-        beta     healthy · up [..] · overlay home · chinwagd 0.1.0, protocol 3
+        beta     healthy · up [..] · overlay home · chinwagd 0.1.0, protocol 4
         members  3 alive · 0 suspect · 0 down[..]
         state    1 key · digest [..] · in sync with [..] of 2 peers
         dht      3 members can own records · 0 records here · 0 B[..]

@@ -55,7 +55,7 @@ impl Runtime {
         }
         let file = self.path().join(format!("{name}.json"));
         let socket = self.socket_of(&name)?;
-        // The lock is free, so the files here are stale, unless an old daemon that takes no lock runs.
+        // The lock is free, so the files here are stale, unless a cleaner has deleted the lock file of a running daemon.
         if read(&file).is_ok_and(|e| process_runs(e.pid) && socket_answers(&e.socket)) {
             return Ok(None);
         }

@@ -1,7 +1,7 @@
 //! The requests of `chinwag top`: four small ones a second, and one more for what a screen shows.
 
 use chinwag_api::{
-    Cells, CellsQuery, Client, Explained, Failure, History, Kind, LatestWrite, Members, Reach, Status,
+    Cells, CellsQuery, Client, Explained, Failure, History, LatestWrite, Members, Reach, Status,
 };
 use std::time::Duration;
 
@@ -43,18 +43,13 @@ pub(crate) enum Detail {
 /// Asks for everything that came since `after`.
 pub(crate) async fn answers(client: &Client, after: Option<(u64, u64)>) -> Result<Answers, Failure> {
     let client = client.clone().with_timeout(PATIENCE);
-    let (status, members, history, writes) =
-        tokio::try_join!(client.status(), client.members(), client.history(after), client.writes(WRITES_MAX))
-            .map_err(explained)?;
+    let (status, members, history, writes) = tokio::try_join!(
+        client.status(),
+        client.members(),
+        client.history(after),
+        client.writes(WRITES_MAX)
+    )?;
     Ok(Answers { status, members, history, writes: writes.writes })
-}
-
-fn explained(failure: Failure) -> Failure {
-    match failure.kind {
-        Kind::NotFound => Failure::new(Kind::Incompatible, "the daemon is too old for `chinwag top`")
-            .hint("chinwag restart, which runs the installed version"),
-        _ => failure,
-    }
 }
 
 /// Asks for what a screen shows.

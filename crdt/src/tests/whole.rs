@@ -71,7 +71,7 @@ impl Lives {
         match self.world.replicas[to].stage_remote((*entry).clone(), NOON) {
             Staged::New => {
                 self.world.replicas[to].commit();
-                self.log(to, Row::Write(entry));
+                self.log(to, Row::Bundle(Arc::new(entry.into())));
             }
             Staged::Duplicate | Staged::Promised => {}
             Staged::Refused(why) => panic!("{entry:?} was refused: {why}"),
@@ -170,7 +170,9 @@ impl Lives {
                     let entries = self.world.entries[before..].to_vec();
                     let first = self.world.replicas[at].position() + 1 - entries.len() as u64;
                     let rows = entries.into_iter().zip(first..);
-                    self.disks[at].rows.extend(rows.map(|(entry, position)| (position, Row::Write(entry))));
+                    self.disks[at].rows.extend(
+                        rows.map(|(entry, position)| (position, Row::Bundle(Arc::new(entry.into())))),
+                    );
                 }
             }
             Step::Send(from, to, bits) => self.send(from, to, |i| bits >> (i % 64) & 1 == 1),
@@ -354,9 +356,9 @@ fn a_session_after_a_lost_row_covers_nothing() {
     let promise = world.replicas[0].promised();
     let (slice, _) = world.replicas[0].slice_of([&key("other")], 10_000);
     let rows = |damaged: bool| {
-        let second = if damaged { Row::Lost } else { Row::Write(second.clone()) };
+        let second = if damaged { Row::Lost } else { Row::Bundle(Arc::new(second.clone().into())) };
         [
-            Row::Write(first.clone()),
+            Row::Bundle(Arc::new(first.clone().into())),
             second,
             Row::Promised(promise.clone()),
             Row::Joined(slice.clone()),

@@ -1,6 +1,6 @@
 //! The records, read again: is every row of the index what it was, and every blob what its name says?
 
-use super::{BLOBS, CACHE_BYTES, FORMAT, FORMAT_OLDEST, INDEX, QUARANTINE, RecordReader, read_row};
+use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::Shared};
 use crate::storage::database::table;
 use chinwag_api::{CheckedRecords, Failure};
@@ -24,7 +24,7 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     if !path.exists() {
         return Ok(None);
     }
-    let (db, is_new) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let (db, is_new) = open_database(path, CACHE_BYTES, FORMAT)?;
     if is_new {
         return Ok(None);
     }

@@ -7,8 +7,6 @@
 //! | `blobs` | a blob's place | its bytes |
 //! | `quarantine` | a place | an index row that was damaged, as it was found |
 //!
-//! Format 1 had cells without signatures. The core signs them when it starts, and writes them again with its commits.
-//!
 //! The index is read whole at the start and lives in memory; blobs are read one by one. A blob's bytes need no checksum,
 //! because its key is their hash: the core checks it whenever they are read. An index row that is damaged is set aside
 //! and told: the record's other owners bring it again, and a blob's bytes stay until then.
@@ -43,9 +41,7 @@ const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
 /// The version of the tables above.
-const FORMAT: u64 = 2;
-/// The oldest version that is read.
-const FORMAT_OLDEST: u64 = 1;
+const FORMAT: u64 = 3;
 /// What redb may keep in memory, where its own choice is a gigabyte. The index is in memory already, and a blob that is read
 /// twice is in the system's page cache: what is left are the pages on the way to them.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
@@ -71,9 +67,9 @@ pub(crate) struct RecordStore {
 /// Opens the records at `path`, making the file if it is not there.
 ///
 /// # Errors
-/// If it cannot be read or written, is no such database, or has a newer format. The file is left as it is.
+/// If it cannot be read or written, is no such database, or has another format. The file is left as it is.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let (mut records, mut bad_rows) = (Vec::new(), Vec::new());
     let commits = guarded(path, || Ok(begin(&db, &mut records, &mut bad_rows)?))?;
     let store = RecordStore { db: Shared::new(db, opener(path)), commits };
@@ -82,7 +78,7 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
 
 fn opener(path: &Path) -> Opener {
     let path = path.to_owned();
-    let open = move || open_database(&path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT).map(|(db, _)| db);
+    let open = move || open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db);
     Box::new(move || open().map_err(|e| e.to_string()))
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::storage::faulty::alter;
 use chinwag_base::{Generation, NodeId, ReplicaId, Value, WallTime};
-use chinwag_crdt::{Dot, Hlc, Read};
+use chinwag_crdt::{Dot, Hlc};
 use chinwag_dht::{BatchId, Cell, Change, Edit, LoadId, Record, RecordKey};
 use std::thread::JoinHandle;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
@@ -121,35 +121,7 @@ async fn a_bad_row_is_set_aside_and_a_blob_keeps_its_bytes() {
 }
 
 #[test]
-fn the_first_format_is_read_and_becomes_the_present_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("records.redb");
-    drop(open(&path).unwrap());
-    // The register `motto` with the value "two", which node 2 has put instead of a value of node 1.
-    let (one, two) = ([1; 32], [2; 32]);
-    let items: &[&[u8]] = &[b"\x01\x05motto\0\x01", &two, b"\x01\x02\0\xfc\0\0\x05\0\x03two\0"];
-    let context: &[&[u8]] = &[b"\x02", &one, b"\x01\x01\x01\x01", &two, b"\x01\x01\x01\x02"];
-    let row = [items.concat(), context.concat(), [&one[..], b"\0"].concat()].concat();
-    let row = [&crc32fast::hash(&row).to_le_bytes()[..], &row].concat();
-    let id = RecordKey::Cell("motto".parse().unwrap()).id();
-    alter(&path, |txn| {
-        txn.open_table(META).unwrap().insert("format", FORMAT_OLDEST).unwrap();
-        txn.open_table(INDEX).unwrap().insert(id.as_bytes().as_slice(), row.as_slice()).unwrap();
-    });
-    assert_eq!(examine(&path, true).unwrap().unwrap().bad, [""; 0]);
-    let opened = open(&path).unwrap();
-    assert_eq!(opened.bad_rows.len(), 0);
-    let Some(Read::Register { value, .. }) = opened.records[0].cell().unwrap().read() else { panic!() };
-    assert_eq!(value.as_text(), Some("two"));
-    drop(opened);
-    alter(&path, |txn| {
-        let format = txn.open_table(META).unwrap().get("format").unwrap().unwrap().value();
-        assert_eq!(format, FORMAT, "an earlier version refuses the file from now on");
-    });
-}
-
-#[test]
-fn a_newer_format_and_other_files_are_refused_and_left_alone() {
+fn other_formats_and_other_files_are_refused_and_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     drop(open(&path).unwrap());
@@ -158,6 +130,12 @@ fn a_newer_format_and_other_files_are_refused_and_left_alone() {
     });
     let error = open(&path).unwrap_err();
     assert!(error.message.contains("newer chinwagd") && error.message.contains("records.redb"), "{error}");
+    alter(&path, |txn| {
+        txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
+    });
+    let before = std::fs::read(&path).unwrap();
+    assert!(open(&path).unwrap_err().message.contains("older chinwagd"));
+    assert!(std::fs::read(&path).unwrap() == before);
 
     let letter = b"somebody's letter".repeat(500);
     std::fs::write(&path, &letter).unwrap();

@@ -1,12 +1,12 @@
 //! A redb database in a file: opened with care, never deleted, and judged when it fails.
 
-use crate::home::open_private;
+use crate::home::{open_private, other_format};
 use chinwag_api::{Failure, Kind};
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
 use std::cell::Cell;
-use std::ops::{Deref, DerefMut, RangeInclusive};
+use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Once;
@@ -57,19 +57,23 @@ impl Drop for SafeDatabase {
 /// in memory.
 ///
 /// # Errors
-/// If it cannot be read, is no such database, or has a format that is not among `formats`. It is left as it is.
+/// If it cannot be read, is no such database, or has another format than `format`. It is left as it is.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
-    formats: RangeInclusive<u64>,
+    format: u64,
 ) -> Result<(SafeDatabase, bool), Failure> {
     let file = open_private(path).map_err(|e| unreadable(path, &e.to_string()))?;
     let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
+    // Opening a file for writing changes it, so its format is read first. After a crash redb can't read it without a repair.
+    if let Ok(Ok(db)) = catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
+        check_format(&db, path, format)?;
+    }
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
     let db = SafeDatabase::from(guarded(path, || Ok(create()?))?);
-    check_format(&db, path, formats)?;
+    check_format(&*db, path, format)?;
     Ok((db, is_new))
 }
 
@@ -142,26 +146,16 @@ pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
     }
 }
 
-/// Refuses a database of a format that is not among `formats`.
-///
-/// # Errors
-/// If it is newer, or none of ours.
-fn check_format(db: &Database, path: &Path, formats: RangeInclusive<u64>) -> Result<(), Failure> {
-    let format = *formats.end();
+/// Refuses a database of another format, or of another program.
+fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<(), Failure> {
     let read = || {
         let Some(meta) = table(&db.begin_read()?, META)? else { return Ok(Some(format)) };
         Ok(meta.get("format")?.map(|v| v.value()))
     };
     match guarded(path, read)? {
-        Some(found) if formats.contains(&found) => Ok(()),
-        Some(newer) if newer > format => Err(Failure::new(
-            Kind::Storage,
-            format!("the store {} was written by a newer chinwagd", path.display()),
-        )
-        .because(format!("its format is {newer}, this build reads {format}"))
-        .because("it has been left as it is")
-        .hint("run the newer chinwagd again, or another data directory: --data DIR")),
-        _ => Err(unreadable(path, "it is a redb database, but not one of chinwag's")),
+        Some(found) if found == format => Ok(()),
+        Some(found) => Err(other_format(path, found, format)),
+        None => Err(unreadable(path, "it is a redb database, but not one of chinwag's")),
     }
 }
 

@@ -8,7 +8,7 @@ use super::database::{ReadError, table};
 use super::invites::OpenInvite;
 use super::rows::Row as _;
 use super::state::{read_copy, read_head, scan_log};
-use super::{CELLS, CHECKPOINT, FORMAT, FORMAT_OLDEST, INVITES, MEMBERS, QUARANTINE, ROLL, ROWS};
+use super::{CELLS, CHECKPOINT, FORMAT, INVITES, MEMBERS, QUARANTINE, ROLL, ROWS};
 use super::{guarded, journal, open_database};
 use chinwag_api::{CheckedStore, Failure};
 use chinwag_base::{Key, Notice, ReplicaId};
@@ -75,7 +75,7 @@ pub(crate) fn examine(path: &Path) -> Result<Option<Examined>, Failure> {
     if !path.exists() {
         return Ok(None);
     }
-    let (db, is_new) = open_database(path, super::CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let (db, is_new) = open_database(path, super::CACHE_BYTES, FORMAT)?;
     if is_new {
         return Ok(None);
     }

@@ -154,7 +154,7 @@ impl Journal {
     }
 }
 
-/// The copies of the journal's id in a database; none before format 5.
+/// The copies of the journal's id in a database; none in a new one.
 pub(super) fn ids(txn: &ReadTransaction) -> Result<Vec<u64>, redb::Error> {
     let Some(meta) = table(txn, META)? else { return Ok(Vec::new()) };
     ID_NAMES.iter().filter_map(|name| meta.get(name).transpose()).map(|id| Ok(id?.value())).collect()

@@ -53,13 +53,11 @@ use chinwag_gossip::Recovered;
 use chinwag_membership::Record;
 use database::{META, ReadError, SafeDatabase, guarded, open_database, unreadable};
 use journal::Journal;
-use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use rows::Row;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Its rows were entries.
-const LOG_OF_FORMAT_1: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
 const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
 const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
@@ -72,11 +70,8 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
-/// The version of the tables above. Since 3 there are flags, fields and leases in the rows, and since 4 signed bundles of entries,
-/// which an earlier build would take for damage. Since 5 there is a journal, which an earlier build would ignore.
-const FORMAT: u64 = 5;
-/// The oldest version that is brought up to it.
-const FORMAT_OLDEST: u64 = 1;
+/// The version of the tables above and of the journal.
+const FORMAT: u64 = 6;
 /// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
 
@@ -115,9 +110,9 @@ pub(crate) struct Store {
 /// Opens the store at `path`, making it if it is not there, and opens a new generation in it.
 ///
 /// # Errors
-/// If it cannot be read or written, is corrupt, or has a newer format. The file is left as it is.
+/// If it cannot be read or written, is corrupt, or has another format. The file is left as it is.
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let ids = guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids).map_err(|e| unreadable(&journal_path(path), &e.to_string()))?;
     let mut opened = Opened {
@@ -136,12 +131,11 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     if !path.exists() {
         return Ok(0);
     }
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)?;
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     guarded(path, || {
         let journal = journal::Content::read(path, &db.begin_read()?)?;
         // What it would become, and then not: this is a look.
         let txn = db.begin_write()?;
-        migrate(&txn, &mut Vec::new())?;
         let state = state::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
         let mut replica = Replica::new(ReplicaId::ZERO);
@@ -153,21 +147,11 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     })
 }
 
-/// Converts the tables of an older format.
-fn migrate(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<(), redb::Error> {
-    let format = txn.open_table(META)?.get("format")?.map(|v| v.value());
-    if format == Some(FORMAT_OLDEST) {
-        state::migrate_from_1(txn, bad_rows)?;
-    }
-    Ok(())
-}
-
 /// The last generation opened; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep
 /// the record signed in it, and take every process after the store's replacement for an old one.
 fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
     let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
-    // Stores of earlier versions have no sum.
-    let is_intact = meta.get(GENERATION_SUM)?.is_none_or(|sum| sum.value() == sum_of(generation));
+    let is_intact = meta.get(GENERATION_SUM)?.is_some_and(|sum| sum.value() == sum_of(generation));
     Ok(is_intact.then_some(generation))
 }
 
@@ -204,7 +188,6 @@ impl Opened {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
         let journal = &mut self.store.journal;
-        migrate(&txn, &mut self.bad_rows)?;
         // A store without a readable clock is refused before anything is written.
         state::read_head(&txn.open_table(CHECKPOINT)?)?;
         {

@@ -7,15 +7,14 @@
 use super::cells::{BadPiece, Pieces, Scanned, scan};
 use super::database::ReadError;
 use super::rows::{Row as _, to_row};
-use super::{BadRow, CELLS, CHECKPOINT, LOG_OF_FORMAT_1, QUARANTINE, ROWS, journal};
+use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
 use chinwag_base::{Digest, Key, ReplicaId};
-use chinwag_crdt::{Checkpoint, Clock, Dot, Entry, Row, Session, Stock};
+use chinwag_crdt::{Checkpoint, Clock, Dot, Row, Session, Stock};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// What a checkpoint is besides its lists and cells.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -36,7 +35,7 @@ const HEAD: &str = "head";
 const CLOCK: &str = "clock";
 const DOOMED: &str = "doomed";
 const DAMAGED: &str = "damaged";
-/// Stores of earlier versions have none, and are written without one where a cell was lost.
+/// Left out after a cell was lost.
 const DIGEST: &str = "digest";
 
 /// Appends rows to the log.
@@ -263,25 +262,4 @@ pub(super) fn scan_log(
     rows.extend_from_slice(journal.rows());
     bad.extend_from_slice(journal.bad());
     Ok((rows, bad))
-}
-
-/// Format 1 had entries alone, in a table of another name, and no checkpoint.
-pub(super) fn migrate_from_1(txn: &WriteTransaction, bad_rows: &mut Vec<BadRow>) -> Result<(), redb::Error> {
-    let mut quarantine = txn.open_table(QUARANTINE)?;
-    let old = txn.open_table(LOG_OF_FORMAT_1)?;
-    let mut table = txn.open_table(ROWS)?;
-    for row in old.iter()? {
-        let (position, bytes) = row?;
-        let position = position.value();
-        let row = Entry::from_row(bytes.value()).map(|entry| Row::Write(Arc::new(entry))).or_else(|why| {
-            quarantine
-                .insert([b"log".as_slice(), &position.to_be_bytes()].concat().as_slice(), bytes.value())?;
-            bad_rows.push(BadRow { table: "log", why });
-            Ok::<Row, redb::Error>(Row::Lost)
-        })?;
-        table.insert(position, to_row(&(position, row)).as_slice())?;
-    }
-    drop(old);
-    txn.delete_table(LOG_OF_FORMAT_1)?;
-    Ok(())
 }

@@ -76,7 +76,6 @@ pub(super) fn rows(entries: &[Arc<Entry>]) -> Vec<LogRow> {
 /// The entries in a log.
 pub(super) fn logged(opened: &Loaded) -> Vec<Arc<Entry>> {
     let entries = |row: &(u64, LogRow)| match &row.1 {
-        LogRow::Write(entry) => vec![entry.clone()],
         LogRow::Bundle(bundle) => bundle.entries().to_vec(),
         _ => Vec::new(),
     };
@@ -143,15 +142,25 @@ async fn a_bad_row_is_set_aside_and_the_rest_is_kept() {
 }
 
 #[test]
-fn a_newer_format_is_refused_and_left_alone() {
-    let (_dir, path) = place();
-    drop(open(&path, NOW, 1).unwrap());
-    alter(&path, |txn| {
-        txn.open_table(META).unwrap().insert("format", FORMAT + 1).unwrap();
-    });
-    let error = open(&path, NOW, 2).unwrap_err();
-    assert!(error.message.contains("newer chinwagd"), "{error}");
-    assert_eq!(error.exit().code(), 4);
+fn another_format_is_refused_and_no_byte_changes() {
+    for (format, says) in [(FORMAT + 1, "newer chinwagd"), (FORMAT - 1, "older chinwagd")] {
+        let (_dir, path) = place();
+        drop(open(&path, NOW, 1).unwrap());
+        alter(&path, |txn| {
+            txn.open_table(META).unwrap().insert("format", format).unwrap();
+        });
+        let files = || [&path, &journal_path(&path)].map(|file| std::fs::read(file).unwrap());
+        let before = files();
+        for error in
+            [open(&path, NOW, 2).unwrap_err(), live_keys(&path).unwrap_err(), examine(&path).unwrap_err()]
+        {
+            assert!(error.message.contains(says), "{error}");
+            assert_eq!(error.exit().code(), 4);
+            let names = |command| error.tries.iter().any(|hint| hint.contains(command));
+            assert_eq!(names("chinwag export") && names("chinwag import"), format < FORMAT, "{error}");
+        }
+        assert!(files() == before);
+    }
 }
 
 #[test]
@@ -479,32 +488,6 @@ fn a_damaged_generation_is_not_continued() {
         });
         let opened = open(&path, NOW, 1).unwrap();
         assert_eq!(opened.generation.opened(), NOW, "bit {bit}");
-    }
-}
-
-/// Format 1 had a table of bare entries and nothing else.
-#[tokio::test]
-async fn a_store_of_format_1_is_brought_up_to_date() {
-    let (_dir, path) = place();
-    let all = entries(30);
-    alter(&path, |txn| {
-        let mut meta = txn.open_table(META).unwrap();
-        meta.insert("format", 1).unwrap();
-        meta.insert("generation", 9_u64 << 40).unwrap();
-        let mut log = txn.open_table(LOG_OF_FORMAT_1).unwrap();
-        for (position, entry) in (1..).zip(&all) {
-            log.insert(position, rows::to_row(&**entry).as_slice()).unwrap();
-        }
-        log.insert(7, [1, 2, 3].as_slice()).unwrap();
-    });
-    assert_eq!(live_keys(&path).unwrap(), 29, "a look changes nothing");
-    for generation in 1..3 {
-        let opened = open(&path, NOW, generation).unwrap();
-        assert_eq!(opened.bad_rows.len(), usize::from(generation == 1));
-        let kept: Vec<Arc<Entry>> = all.iter().filter(|e| e.dot.counter != 7).cloned().collect();
-        assert_eq!(logged(&opened), kept);
-        assert_eq!(opened.state.rows[6], (7, LogRow::Lost));
-        assert!(opened.generation > Generation::new(9 << 40));
     }
 }
 

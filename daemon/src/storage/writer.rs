@@ -5,8 +5,7 @@ use super::invites::{self, OpenInvite, Redeemed, Shown};
 use super::replaced::Saved;
 use super::rows::Row as _;
 use super::{
-    CACHE_BYTES, Compacted, FORMAT, FORMAT_OLDEST, INVITES, MEMBERS, Meter, ROLL, Snapshot, Store, journal,
-    replaced, state,
+    CACHE_BYTES, Compacted, FORMAT, INVITES, MEMBERS, Meter, ROLL, Snapshot, Store, journal, replaced, state,
 };
 use crate::clock;
 use crate::health::Progress;
@@ -496,7 +495,7 @@ impl Writer {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
-        let (db, _) = open_database(&self.store.path, CACHE_BYTES, FORMAT_OLDEST..=FORMAT)
+        let (db, _) = open_database(&self.store.path, CACHE_BYTES, FORMAT)
             .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
         self.store.db = db;
         Ok(())

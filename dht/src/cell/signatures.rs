@@ -19,7 +19,7 @@ enum Signed<'a> {
 
 impl Cell {
     /// Signs all parts that have no signature: a change of this node, or a cell that was stored before this node had joined
-    /// its overlay, or by an earlier version. Returns whether there were any.
+    /// its overlay. Returns whether there were any.
     pub fn sign(&mut self, key: &Key, signer: &Signer) -> bool {
         let mut is_new = false;
         for (dot, item) in self.items.iter_mut().filter(|(_, item)| item.signature == UNSIGNED) {

@@ -67,24 +67,19 @@ fn write_many(world: &mut World, nodes: &[usize], count: usize) {
     world.run(100 * MS);
 }
 
-/// Entries that an earlier version logged have no signature. A node signs its own, and another one's come with whole cells.
+/// Entries from before a join have no signature. The node signs them at its next start, so peers pull them from its log.
 #[test]
-fn entries_of_an_earlier_version_still_reach_all_members() {
-    let mut world = World::new(3, 24);
-    world.partition(&[2]);
-    world.write(1, vec![set("relayed", "v")]);
-    world.run(500 * MS);
+fn entries_from_before_the_join_reach_other_members() {
+    let mut world = World::new(2, 24);
     world.cut(0, 1);
     world.write(0, vec![set("own", "v")]);
     world.run(500 * MS);
-    world.crash(1);
     world.crash(0);
-    assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (0, 2));
+    assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (0, 1));
     world.nodes[0].disk = without_signatures(&world.nodes[0].disk);
     world.start(0);
-    world.connect(0, 2);
-    let has = |world: &World, key| world.read(2, key).is_some();
-    world.run_until(5_000 * MS, "both are there", |w| has(w, "own") && has(w, "relayed"));
+    world.connect(0, 1);
+    world.run_until(5_000 * MS, "the entry has arrived", |w| w.read(1, "own").is_some());
     assert_eq!(world.traffic.pulled, 1, "its own came from its log");
     world.run_until(5_000 * MS, "and the clocks are equal", |w| w.digests().len() == 1);
 }

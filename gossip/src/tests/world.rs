@@ -577,7 +577,7 @@ impl Node {
                 }
                 Row::Promised(promise) => self.promised = promise.clock.clone(),
                 Row::Covered => self.durable.merge(&self.promised),
-                Row::Write(_) | Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
+                Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
             }
         }
         self.disk.commit(first, rows);
@@ -599,10 +599,12 @@ impl Node {
     }
 }
 
-/// The disk as an earlier version would have written it: no entry is signed.
+/// The disk as a node without an overlay writes it: no entry is signed.
 pub(super) fn without_signatures(disk: &MemoryStore) -> MemoryStore {
     let entries = disk.rows().flat_map(|row| match row {
-        Row::Bundle(bundle) => bundle.entries().iter().cloned().map(Row::Write).collect(),
+        Row::Bundle(bundle) => {
+            bundle.entries().iter().map(|entry| Row::Bundle(Arc::new(entry.clone().into()))).collect()
+        }
         row => vec![row.clone()],
     });
     let mut old = MemoryStore::default();

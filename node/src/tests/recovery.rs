@@ -24,7 +24,7 @@ fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
         if has_writes {
             let mut earlier = Replica::new(ReplicaId { node: b, generation: Generation::new(1) });
             earlier.stage_local(&[set("stored", "v")], wall).unwrap();
-            state.rows.push((1, Row::Write(earlier.staged()[0].clone())));
+            state.rows.push((1, Row::Bundle(std::sync::Arc::new(earlier.staged()[0].clone().into()))));
             world.write(a, 1, set("meanwhile", "v"), Wait::All);
         }
         world.run(Duration::from_secs(3));

@@ -33,8 +33,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         4 => {
-            // A row of an earlier version has no signatures, so its new encoding is longer.
-            if let Some(held) = chinwag_fuzz::decoded::<LIMIT, Held>(bytes) {
+            if let Some(held) = decoded_tightly::<LIMIT, Held>(bytes) {
                 let _ = (held.digest(), held.memory_bytes(), held.blob_bytes(), held.to_record(None));
                 let mut joined = held.clone();
                 if joined.join(&held, samples::NOW).is_ok() {

@@ -12,8 +12,8 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     let row = [&crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
-    match which % 8 {
-        0 => again(&row, fuzzing::entry_row),
+    match which % 7 {
+        0 => again(&row, fuzzing::log_row),
         1 => again(&row, fuzzing::member_row),
         2 => again(&row, fuzzing::invite_row),
         3 => {
@@ -32,15 +32,14 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         // New types are added at the end, so that the corpus keeps its meaning.
-        6 => again(&row, fuzzing::log_row),
-        7 => again(&row, fuzzing::cell_row),
+        6 => again(&row, fuzzing::cell_row),
         _ => {
             if let Some(papers) = text(bytes).and_then(|text| fuzzing::papers(text).ok()) {
                 let written = fuzzing::papers_text(&papers);
                 assert_eq!(fuzzing::papers(&written), Ok(papers));
             }
             // A random row has a valid checksum once in four thousand million times.
-            let _ = fuzzing::entry_row(bytes);
+            let _ = fuzzing::log_row(bytes);
         }
     }
 });

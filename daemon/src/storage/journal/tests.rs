@@ -2,11 +2,10 @@
 
 use super::*;
 use crate::storage::faulty::{Faults, alter};
-use crate::storage::tests::{NOW, commit, entries, faulty_store, logged, open, place, rich, rows, start};
-use crate::storage::{FORMAT, Stored, examine, live_keys};
+use crate::storage::tests::{NOW, entries, faulty_store, logged, open, place, rich, rows, start};
+use crate::storage::{Stored, examine, live_keys};
 use chinwag_gossip::BatchId;
 use proptest::prelude::*;
-use redb::ReadableTable as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -142,27 +141,6 @@ fn a_new_database_ignores_the_journal_of_the_old_one() {
     std::fs::remove_file(&path).unwrap();
     append_and_crash(&path, 1, &rows(&entries(1)));
     assert_eq!(logged(&open(&path, NOW, 2).unwrap()), entries(1));
-}
-
-#[tokio::test]
-async fn a_store_of_format_4_gets_a_journal() {
-    let (_dir, path) = place();
-    let all = entries(5);
-    commit(open(&path, NOW, 1).unwrap().store, vec![all[..3].to_vec()]).await;
-    // A writer that ends in order leaves all rows in the database.
-    std::fs::remove_file(path_of(&path)).unwrap();
-    alter(&path, |txn| {
-        let mut meta = txn.open_table(META).unwrap();
-        meta.retain(|name, _| !ID_NAMES.contains(&name)).unwrap();
-        meta.insert("format", 4).unwrap();
-    });
-    assert_eq!(examine(&path).unwrap().unwrap().counts.keys, 3);
-    assert!(!path_of(&path).exists(), "a check creates nothing");
-    append_and_crash(&path, 4, &rows(&all[3..]));
-    assert_eq!(logged(&open(&path, NOW, 2).unwrap()), all);
-    alter(&path, |txn| {
-        assert_eq!(txn.open_table(META).unwrap().get("format").unwrap().unwrap().value(), FORMAT)
-    });
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
 
 fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
     let entries = Material::new(writers, writers, VALUE_BYTES).write(0..writers)?;
-    let rows: Vec<_> = (1..).zip(entries.into_iter().map(Row::Write)).collect();
+    let rows: Vec<_> = (1..).zip(entries.into_iter().map(|entry| Row::Bundle(std::sync::Arc::new(entry.into())))).collect();
     let mut world = World::new(Config::default(), Rules::default(), 1);
     for number in 0..2 {
         let recovered = Recovered { rows: rows.clone(), ..Recovered::default() };

@@ -189,7 +189,7 @@ impl Life {
         self.replica.stage_local(&[ask.op(key, at)], wall(count)).ok()?;
         let entry = self.replica.staged().last()?.clone();
         self.replica.commit();
-        self.disk.log(&self.replica, Row::Write(entry));
+        self.disk.log(&self.replica, Row::Bundle(Arc::new(entry.into())));
         Some(())
     }
 
@@ -206,7 +206,7 @@ impl Life {
                 return;
             }
         }
-        self.disk.log(&self.replica, Row::Write(entry.clone()));
+        self.disk.log(&self.replica, Row::Bundle(Arc::new(entry.clone().into())));
     }
 }
 

@@ -50,7 +50,7 @@ impl Disk {
                 Row::Bundle(bundle) => bundle.dots().for_each(|dot| _ = self.covers.insert(dot)),
                 Row::Promised(promise) => self.promised = promise.clock.clone(),
                 Row::Covered => self.covers.merge(&self.promised),
-                Row::Write(_) | Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
+                Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
             }
         }
         self.state.commit(first, rows);
