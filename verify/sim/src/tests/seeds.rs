@@ -4,7 +4,7 @@ use crate::run::run;
 use crate::swarm::{Wishes, draw};
 
 /// Seeds that failed once, each with the cause.
-const ONCE_FAILED: [(u64, &str); 13] = [
+const ONCE_FAILED: [(u64, &str); 15] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
@@ -21,6 +21,8 @@ const ONCE_FAILED: [(u64, &str); 13] = [
     (4352, "a member missed a goodbye, and all others have already forgotten the member that left"),
     (5041, "cells in slices of 300 bytes: the run ended before they had to be there, and took them for lost"),
     (7559, "a write to a cell that the disk had damaged before, and then that disk was lost"),
+    (5000272, "a false promise without differing cells covered a write, and its receiver counted as settled"),
+    (5000716, "a hostile write reached correct members only as whole cells, through another hostile member"),
 ];
 
 #[test]

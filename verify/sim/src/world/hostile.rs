@@ -242,13 +242,25 @@ impl World {
     /// Adds the writes in these rows, which a disk has written, to the archive.
     pub(crate) fn note_durable(&mut self, host: Host, rows: &[Row]) {
         if self.plan.is_hostile(host) {
-            return;
+            return self.note_hostile_writes(host, rows);
         }
         for entry in entries(rows) {
             if !self.plan.hostile.is_empty() {
                 self.judge(host, entry);
             }
             self.archive.entry(entry.dot).or_insert_with(|| entry.clone());
+        }
+    }
+
+    /// A hostile write that only hostile members have stored still reaches the others, as part of whole cells.
+    fn note_hostile_writes(&mut self, host: Host, rows: &[Row]) {
+        for entry in entries(rows) {
+            let author = self.host_of(&entry.dot.replica.node);
+            let is_hostile = author.is_none_or(|author| self.plan.is_hostile(author));
+            if is_hostile && !self.archive.contains_key(&entry.dot) {
+                self.follow(host, entry);
+                self.archive.insert(entry.dot, entry.clone());
+            }
         }
     }
 
@@ -353,5 +365,29 @@ impl World {
         let gone = before.difference(&after).filter_map(|dot| self.archive.get(dot));
         let erased = gone.map(|entry| self.lost(entry)).filter(|lost| lost.value.is_some()).collect();
         self.observe(Fact::Erased { host, erased, saved });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::swarm::{Wishes, draw};
+
+    #[test]
+    fn a_hostile_write_that_only_a_hostile_member_has_stored_counts_as_requested() {
+        let mut plan = draw(1, &Wishes { hosts: Some(4), quiet: true, ..Wishes::default() });
+        let hostile = |n| Plan { host: Host(n), role: HostileRole::Member, tricks: Vec::new() };
+        plan.hostile = vec![hostile(1), hostile(2)];
+        let mut world = World::new(plan);
+        let mut requests_after_write_of = |author: Host| {
+            let replica = ReplicaId { node: keypair(author).id(), generation: Generation::new(1) };
+            let effect = Effect::Set { value: Value::new(b"v".as_slice()).unwrap() };
+            let (dot, key) = (Dot::new(replica, 1), "reg/0".parse().unwrap());
+            let entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed: Dots::new() };
+            world.note_durable(Host(2), &[Row::Bundle(signed(&keypair(author), entry))]);
+            world.observed().filter(|seen| matches!(seen.fact, Fact::Asked { .. })).count()
+        };
+        assert_eq!(requests_after_write_of(Host(1)), 1);
+        assert_eq!(requests_after_write_of(Host(3)), 0, "a write in a correct member's name has no excuse");
     }
 }
