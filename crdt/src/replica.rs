@@ -444,6 +444,9 @@ impl Replica {
                 changed.push(replica);
             }
         }
+        // A promise isn't signed, so it may cover writes that its sender never had, even if no cell differed. The difference
+        // to their writer must then lead to another transfer instead of counting as corruption.
+        self.unsettled |= changed.iter().any(|replica| *replica != self.me);
         self.clock.settle();
         self.clock_digest = OnceLock::new();
         self.cells.forget_notes(&self.clock);

@@ -168,3 +168,33 @@ fn after_an_absence_what_is_gone_is_told_from_what_has_a_new_value() {
     );
     assert!(world.nodes[0].replaced.is_empty());
 }
+
+/// The promise covers a write that its sender never had, and its sketch shows no differing cell.
+#[test]
+fn a_false_promise_without_cells_leaves_no_lasting_difference() {
+    let mut world = overlay(20);
+    world.partition(&[2]);
+    let request = world.write(2, vec![set("unseen", "v")]);
+    world.run(50 * MS);
+    let mut clock = world.gossip(0).replica().clock().clone();
+    clock.insert(world.written(request).token[0]);
+
+    world.connect_impostor(0, 3);
+    let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
+    let report = Report { summary, since: None, clock: clock.clone(), more: false, ask: false };
+    hear(&mut world, Message::Report(report));
+    let (chunk, _) = world.gossip(0).last_questions();
+    hear(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).coming().is_some());
+    let symbols = world.gossip(0).replica().sketch().symbols()[..8].iter().map(|it| it.told()).collect();
+    let number = question(&world);
+    hear(&mut world, Message::Promise { number, promise: Some(promise(clock.clone())), cells: 20, symbols });
+    world.run(50 * MS);
+    assert_eq!(world.gossip(0).replica().clock(), &clock);
+
+    world.cut(0, 3);
+    world.connect_all();
+    settle(&mut world);
+    assert_eq!(world.count(|event| matches!(event, Event::Corrupt { .. })), 0);
+    assert_eq!(keys(&world.nodes[2].replaced), BTreeSet::from(["unseen".to_owned()]), "it is saved");
+}
