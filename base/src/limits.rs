@@ -55,9 +55,8 @@ pub const BATCH_OPS_MAX: usize = 1_024;
 /// Gaps per replica in a clock. An entry that would open a further one isn't accepted until others have closed;
 /// received clocks are rounded down (see `crdt::clock`).
 pub const CLOCK_GAPS_MAX: usize = 4_096;
-/// Replicas (node, generation) in a received clock, and replicas of one peer's clock that are stored although our own
-/// clock doesn't have them: 1.5 MiB. Beyond that, whole cells can't be transferred, because their clock wouldn't fit a
-/// frame, and entries are fetched piece by piece. Twenty machines that restart daily reach this after nine years.
+/// Replicas (node, generation) in one encoded clock, and replicas of one peer's clock that are stored although our own
+/// clock doesn't have them: 1.5 MiB. A larger clock is sent and stored in pieces.
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
 /// Gaps stored of one peer's clock in addition to those in our own.
 pub const KNOWN_GAPS_MAX: usize = 16_384;
@@ -67,8 +66,13 @@ pub const LIVES_MAX: usize = 1024 * 1024;
 /// Process lives of one node that may write immediately. A later one must run for a minute first, so that a crash loop
 /// doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
 pub const QUICK_LIVES_MAX: usize = 16_384;
-/// Size of a row in the store. The largest is a promise whose clock has [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each
-/// on disk, while the compact form on the wire fits a bulk frame.
+/// One piece of the promise that opens a transfer of whole cells. It fits a bulk frame beside the largest sketch.
+pub const PROMISE_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
+/// The clock of a promise, which is kept in memory until all its pieces have arrived: [`LIVES_MAX`] process lives of 64
+/// bytes each, and as much again for gaps.
+pub const PROMISE_CLOCK_BYTES_MAX: usize = 2 * 64 * LIVES_MAX;
+/// Size of a row in the store. The largest is a clock of [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each on disk, while the
+/// compact form on the wire fits a bulk frame.
 pub const ROW_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Size of the store's journal: some thousand small writes, which move into the database within milliseconds.
 pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;

@@ -20,10 +20,10 @@
 
 use crate::whole::{Part, Promise, Slice};
 use crate::{Bundle, Dot, Entry, Refusal, Replica};
-use chinwag_base::ReplicaId;
 use chinwag_base::limits::{
     AHEAD_MAX, CLOCK_GAPS_MAX, DOOMED_DOTS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
 };
+use chinwag_base::{Key, ReplicaId};
 
 impl Replica {
     /// Whether the clock has room for an uncovered dot, which may need a new process life or a new gap. Dots without
@@ -98,11 +98,17 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether a peer's promise is acceptable.
+    /// Whether a peer's promise, or a piece of it, is acceptable. `is_current` returns whether a replica is the latest
+    /// process life of a member. Only these are protected from counters that are too far ahead: other lives write no more,
+    /// and entries can have raised their counters step by step, which a newcomer can't verify.
     ///
     /// # Errors
     /// The violation. Nothing has changed.
-    pub fn admit_promise(&self, promise: &Promise) -> Result<(), Refusal> {
+    pub fn admit_promise(
+        &self,
+        promise: &Promise,
+        is_current: impl Fn(ReplicaId) -> bool,
+    ) -> Result<(), Refusal> {
         let ours = self.clock().last(self.me());
         let own =
             promise.doomed.iter().filter(|(dot, _)| dot.replica == self.me()).map(|(dot, _)| dot.counter);
@@ -113,7 +119,9 @@ impl Replica {
         let floors = promise.floors.iter().map(|(_, replica, run)| (*replica, run.last));
         let covered = promise.clock.replicas().map(|replica| (replica, promise.clock.last(replica)));
         let mut seen = covered.chain(doomed).chain(floors);
-        if let Some((_, counter)) = seen.find(|(replica, counter)| self.is_too_far(*replica, *counter)) {
+        if let Some((_, counter)) =
+            seen.find(|(replica, counter)| self.is_too_far(*replica, *counter) && is_current(*replica))
+        {
             return Err(Refusal::TooFarAhead { counter });
         }
         if promise.doomed.iter().any(|(dot, _)| dot.counter == 0) {
@@ -122,11 +130,13 @@ impl Replica {
         if let Some((.., run)) = promise.floors.iter().find(|(.., floor)| !floor.is_possible()) {
             return Err(Refusal::RunImpossible { run: *run });
         }
-        let count = promise.doomed.len() + promise.floors.len();
-        if self.store().doomed().count() + count > 2 * DOOMED_DOTS_MAX {
+        let is_new = |(dot, key): &&(Dot, Key)| !self.store().doomed().contains(*dot, key);
+        let count = promise.doomed.iter().filter(is_new).count();
+        if count > 0 && self.store().doomed().count() + count > 2 * DOOMED_DOTS_MAX {
             return Err(Refusal::TooManyDoomed { count });
         }
-        Ok(())
+        // Floors are stored in cells, so the memory limit bounds them.
+        if promise.floors.is_empty() { Ok(()) } else { self.check_room(promise.weight()) }
     }
 
     /// Whether a peer's slice is acceptable.

@@ -35,7 +35,7 @@ impl CellStore {
                     self.replaced_by_slice(slice, ours, &session.clock, &mut replaced);
                 }
             }
-            Row::Promised(promise) => {
+            Row::Promised(promise) | Row::Piece(promise) => {
                 let mut cells: BTreeMap<&Key, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
                 for (dot, key) in &promise.doomed {
                     let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));

@@ -369,11 +369,21 @@ impl Replica {
     /// entries that it covers aren't accepted until the session ends. Nothing may be staged. Returns the visible
     /// changes, which only an abandoned earlier session can cause.
     pub fn promise(&mut self, promise: Promise) -> Vec<Change> {
+        let Promise { clock, doomed, floors } = promise;
+        self.session = Some(Session { clock, done: None });
+        self.promise_piece(&Promise { clock: Clock::new(), doomed, floors })
+    }
+
+    /// Applies the markers of a piece of a promise, and adds its clock to that of the open session, if any. Pieces with
+    /// markers precede [`promise`](Replica::promise); those with a clock follow it, in the same commit. Nothing may be
+    /// staged. Returns the visible changes.
+    pub fn promise_piece(&mut self, piece: &Promise) -> Vec<Change> {
         self.log.pass();
-        self.unsettled |= !promise.doomed.is_empty() || !promise.floors.is_empty();
-        let changes = self.cells.expect(&promise, &self.clock);
-        self.session = Some(Session { clock: promise.clock, done: None });
-        changes
+        self.unsettled |= piece.has_markers();
+        if let Some(session) = &mut self.session {
+            session.clock.merge(&piece.clock);
+        }
+        self.cells.expect(piece, &self.clock)
     }
 
     /// Abandons the session, which must be durable before promised entries are accepted. Merged cells stay; the clock
@@ -388,7 +398,7 @@ impl Replica {
     /// writes with these dots.
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
-        [Row::Promised(Promise { clock, ..Promise::default() }), Row::Covered]
+        [Row::Promised(Promise::of_clock(clock)), Row::Covered]
     }
 
     /// Whether received cells may contain more than our clock covers, because their senders covered more than the
@@ -535,6 +545,7 @@ impl Replica {
             Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
             _ if position <= self.recovered => return false,
             Row::Promised(promise) => drop(self.promise(promise)),
+            Row::Piece(piece) => drop(self.promise_piece(&piece)),
             Row::Joined(slice) => drop(self.join(&slice)),
             // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is
             // missing, so the session's end would claim too much.

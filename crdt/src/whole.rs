@@ -124,6 +124,8 @@ pub enum Row {
     Lost,
     /// The entries of a bundle were applied.
     Bundle(Arc<Bundle>),
+    /// A piece of a promise that doesn't fit one row ([`Replica::promise_piece`](crate::Replica::promise_piece)).
+    Piece(Promise),
 }
 
 /// The context of a transfer of whole cells, which every sender covers.

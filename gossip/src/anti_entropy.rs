@@ -9,8 +9,9 @@ use crate::peer::Comparison;
 use crate::pull::{Answer, Fetched, Pull, on_want};
 use crate::state::State;
 use crate::summaries::Summaries;
+use crate::tell::CellServer;
 use crate::transfer::{Coming, Rows, Transfer};
-use crate::{Abandoned, Event, Message, Report, Spans, Summary, tell};
+use crate::{Abandoned, Event, Message, Report, Spans, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ pub(crate) struct AntiEntropy {
     exchanges: Exchanges,
     pull: Pull,
     transfer: Transfer,
+    server: CellServer,
     /// Requests of peers for entries or cells so far.
     requests: u64,
 }
@@ -29,7 +31,8 @@ pub(crate) struct AntiEntropy {
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
-        AntiEntropy { summaries: Summaries::default(), exchanges, pull: Pull::new(), transfer, requests: 0 }
+        let (summaries, server) = Default::default();
+        AntiEntropy { summaries, exchanges, pull: Pull::new(), transfer, server, requests: 0 }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
@@ -94,6 +97,7 @@ impl AntiEntropy {
     }
 
     pub(crate) fn disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
+        self.server.disconnected(peer);
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, Abandoned::PeerDown);
         }
@@ -259,14 +263,16 @@ impl AntiEntropy {
             }
             Message::Promise { number, promise, cells, symbols } => {
                 let promise = (promise, cells, symbols);
-                if let Err(why) = self.transfer.on_promise(cx, replica, from, number, promise) {
-                    // The peer can't send cells now. Entries from its log are still requested.
-                    self.pull.try_log(from);
-                    self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
-                    self.abandon_transfer(cx, state, why);
+                if let Err(why) = self.transfer.on_promise(cx, state, from, number, promise) {
+                    self.no_promise(cx, state, from, why);
                 }
                 // Entries covered by the promise aren't requested any more.
                 self.pull.reconsider();
+            }
+            Message::Piece { number, piece } => {
+                if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
+                    self.no_promise(cx, state, from, why);
+                }
             }
             Message::Symbols { number, symbols } => {
                 self.transfer.on_symbols(cx, replica, from, number, symbols);
@@ -279,13 +285,20 @@ impl AntiEntropy {
             }
             question => {
                 self.requests += 1;
-                match tell::answer(cx, replica, question) {
+                match self.server.answer(cx, replica, from, question) {
                     Ok(answer) => cx.send(from, answer),
                     Err(why) => cx.refuse(from, why),
                 }
             }
         }
         Fetched::default()
+    }
+
+    /// A peer can't send cells now, or its promise was refused. Entries from its log are still requested.
+    fn no_promise(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: Abandoned) {
+        self.pull.try_log(from);
+        self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
+        self.abandon_transfer(cx, state, why);
     }
 
     fn on_compare(

@@ -100,7 +100,7 @@ pub enum Message {
         repair: bool,
     },
     /// Bulk, rungs 3 and 4: the answer to an `Open`. Also the answer to any question of a session if the sender can't
-    /// provide cells, because some of its own are damaged or the promise doesn't fit a frame.
+    /// provide cells, because some of its own are damaged.
     Promise {
         /// The number of the question.
         number: u32,
@@ -188,6 +188,18 @@ pub enum Message {
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
+    /// Bulk, rungs 3 and 4: a piece of a promise that doesn't fit one frame. The last piece is sent as a `Promise`.
+    Piece {
+        /// The number of the question.
+        number: u32,
+        /// Some of the markers, or some replicas of the clock.
+        piece: Promise,
+    },
+    /// Bulk, rungs 3 and 4: requests the next piece of a promise.
+    NextPiece {
+        /// Identifies the question.
+        number: u32,
+    },
 }
 
 /// A clock in one or several parts. Clocks only grow within a connection, and each part is valid by itself.
@@ -265,6 +277,8 @@ impl Message {
             | Message::Promise { .. }
             | Message::Further { .. }
             | Message::Symbols { .. }
+            | Message::Piece { .. }
+            | Message::NextPiece { .. }
             | Message::Cells { .. }
             | Message::More { .. }
             | Message::Slice { .. }
@@ -302,6 +316,8 @@ impl Message {
             Message::Promise { .. } => "promise",
             Message::Further { .. } => "further",
             Message::Symbols { .. } => "symbols",
+            Message::Piece { .. } => "piece",
+            Message::NextPiece { .. } => "next-piece",
             Message::Cells { .. } => "cells",
             Message::More { .. } => "more",
             Message::Slice { .. } => "slice",

@@ -1,56 +1,93 @@
-//! Rungs 3 and 4 of the ladder, on the side that has the cells. It keeps no state between questions.
+//! Rungs 3 and 4 of the ladder, on the side that has the cells. Between questions it keeps only the rest of a promise that
+//! doesn't fit one frame, because all pieces must be of the same moment.
 
 use crate::context::Context;
 use crate::{Message, Refusal};
-use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, CHUNK_BYTES_MAX, NAMED_CELLS_MAX};
-use chinwag_base::{Key, codec};
-use chinwag_crdt::{CellId, Place, Replica, Symbol};
-use std::collections::BTreeSet;
+use chinwag_base::limits::{CHUNK_BYTES_MAX, NAMED_CELLS_MAX, PROMISE_PIECE_BYTES_MAX};
+use chinwag_base::{Key, NodeId};
+use chinwag_crdt::{CellId, Place, Promise, Replica, Symbol};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Space in a frame besides a slice or a promise.
-const HEAD_BYTES: usize = 4_096;
+/// Answers questions about cells.
+#[derive(Debug, Default)]
+pub(crate) struct CellServer {
+    /// At most one promise per connected peer.
+    unsent: BTreeMap<NodeId, Unsent>,
+}
 
-/// Answers a question about cells.
-///
-/// # Errors
-/// If it asks for too many, or is no such question.
-pub(crate) fn answer(cx: &Context, replica: &Replica, question: Message) -> Result<Message, Refusal> {
-    match question {
-        Message::Open { number, symbols, repair } => Ok(open(replica, number, symbols, repair)),
-        Message::Further { number, have, first, symbols } => {
-            Ok(further(replica, number, have, first, symbols))
-        }
-        Message::More { number, after } => Ok(more(cx, replica, number, after.as_ref())),
-        Message::Cells { number, ids, keys } => cells(cx, replica, number, &ids, keys),
-        _ => Err(Refusal::Unsolicited),
+/// The pieces of a promise that a peer hasn't requested yet, and the fields of the last message.
+#[derive(Debug)]
+struct Unsent {
+    pieces: VecDeque<Promise>,
+    cells: u64,
+    symbols: Vec<Symbol>,
+}
+
+impl CellServer {
+    /// Answers a question about cells.
+    ///
+    /// # Errors
+    /// If it asks for too many, or is no such question.
+    pub(crate) fn answer(
+        &mut self,
+        cx: &Context,
+        replica: &Replica,
+        from: NodeId,
+        question: Message,
+    ) -> Result<Message, Refusal> {
+        let unsent = self.unsent.remove(&from);
+        let (number, unsent) = match question {
+            Message::Open { number, symbols, repair } => (number, open(replica, symbols, repair)),
+            Message::NextPiece { number } => (number, unsent),
+            Message::Further { number, have, first, symbols } => match further(replica, have, first, symbols)
+            {
+                Some(symbols) => return Ok(Message::Symbols { number, symbols }),
+                None => (number, open(replica, symbols, false)),
+            },
+            Message::More { number, after } => return Ok(more(cx, replica, number, after.as_ref())),
+            Message::Cells { number, ids, keys } => return cells(cx, replica, number, &ids, keys),
+            _ => return Err(Refusal::Unsolicited),
+        };
+        let Some(mut unsent) = unsent else { return Ok(cannot_tell(number)) };
+        Ok(match unsent.pieces.pop_front() {
+            Some(piece) if !unsent.pieces.is_empty() => {
+                self.unsent.insert(from, unsent);
+                Message::Piece { number, piece }
+            }
+            promise => Message::Promise { number, promise, cells: unsent.cells, symbols: unsent.symbols },
+        })
+    }
+
+    pub(crate) fn disconnected(&mut self, peer: NodeId) {
+        self.unsent.remove(&peer);
     }
 }
 
-/// A promise for a transfer of whole cells. `symbols` of the cells' sketch are requested too.
-fn open(replica: &Replica, number: u32, symbols: u32, repair: bool) -> Message {
+/// A promise for a transfer of whole cells, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
+fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
+    if !repair && !replica.is_whole() {
+        return None;
+    }
     let symbols = first_symbols(replica, symbols);
-    let cells = replica.cells() as u64;
-    let told = |promise, symbols| Message::Promise { number, promise: Some(promise), cells, symbols };
-    let is_by_name = repair || !symbols.is_empty();
-    let by_name = is_by_name.then(|| told(replica.promised_by_name(), symbols));
-    let by_range = || told(replica.promised(), Vec::new());
-    let can_tell = (repair || replica.is_whole()) && replica.clock().is_told_whole();
-    // A clock or markers that don't fit a frame can't be sent, and must not be sent in part.
-    let fits = |message: &Message| codec::encode(message).len() + HEAD_BYTES <= BULK_FRAME_BYTES_MAX;
-    // A repair requests cells by key, and then the promise must include all floors.
-    let else_by_range = || (!repair).then(by_range).filter(fits);
-    let promise = by_name.filter(fits).or_else(else_by_range).filter(|_| can_tell);
-    promise.unwrap_or_else(|| cannot_tell(number))
+    // Cells that are requested by name need all floors. If there are many, only a repair is worth sending them.
+    let by_name = (repair || !symbols.is_empty()).then(|| replica.promised_by_name());
+    let is_cheap =
+        |promise: &Promise| promise.floors.is_empty() || promise.weight() <= PROMISE_PIECE_BYTES_MAX;
+    let (promise, symbols) = match by_name {
+        Some(promise) if repair || is_cheap(&promise) => (promise, symbols),
+        _ => (replica.promised(), Vec::new()),
+    };
+    let pieces = promise.into_pieces();
+    // The encoding would round a clock with too many gaps down, and a promise must not be sent in part.
+    let is_exact = pieces.iter().all(|piece| piece.clock.is_told_whole());
+    is_exact.then(|| Unsent { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
-/// More symbols of the sketch, unless our cells have changed since the promise; then a new promise.
-fn further(replica: &Replica, number: u32, have: u32, first: Symbol, symbols: u32) -> Message {
+/// More symbols of the sketch; `None` if our cells have changed since the promise, so that a new one is needed.
+fn further(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut further = first_symbols(replica, symbols);
-    if !replica.is_whole() || further.first() != Some(&first) || have > symbols {
-        return open(replica, number, symbols, false);
-    }
-    further.drain(..have as usize);
-    Message::Symbols { number, symbols: further }
+    let is_unchanged = replica.is_whole() && further.first() == Some(&first) && have <= symbols;
+    is_unchanged.then(|| further.split_off(have as usize))
 }
 
 /// The next cells in key order.

@@ -10,7 +10,7 @@
 //!   unknown, so it is sent in pieces ([`Message::Further`]) until it can be decoded.
 //! - *Rung 4*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
 //!
-//! The answering side (`tell`) keeps no state, and any peer that covers the promise's clock can send the next slice. So
+//! The answering side (`tell`) keeps no session, and any peer that covers the promise's clock can send the next slice. So
 //! a session survives the loss of its first peer, and a restart.
 
 use crate::context::Context;
@@ -18,9 +18,9 @@ use crate::differing::{self, Compared, Differing};
 use crate::peer::Peer;
 use crate::state::State;
 use crate::{Abandoned, Event, Message, Refusal};
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX};
+use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX, PROMISE_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Change, Dot, Extent, Promise, Read, Replaced, Replica, Row, Slice, Symbol};
+use chinwag_crdt::{Change, Clock, Dot, Extent, Promise, Read, Replaced, Replica, Row, Slice, Symbol};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -73,6 +73,8 @@ struct Request {
     of: Option<usize>,
     progress_told: Moment,
     method: Method,
+    /// The clock of the pieces so far, while a promise arrives in pieces.
+    pieces: Option<Clock>,
     /// The last key from which this session deleted values.
     replaced: Option<Replaced>,
 }
@@ -270,6 +272,7 @@ impl Transfer {
             of: None,
             progress_told: now,
             method: Method::ByRange,
+            pieces: None,
             replaced: None,
         });
         (request.number, request.peer, request.asked, request.method) = (number, peer, now, method);
@@ -294,6 +297,9 @@ impl Transfer {
         let Some(request) = &mut self.request else { return };
         let (peer, cells) = (request.peer, request.of.unwrap_or(0));
         match std::mem::replace(&mut request.method, Method::ByRange) {
+            method if request.pieces.is_some() => {
+                self.ask(cx, peer, method, |number| Message::NextPiece { number });
+            }
             Method::Opening { .. } | Method::ByRange => self.ask_by_range(cx, replica, peer),
             Method::ByName { differing, is_repair } => self.ask_by_name(cx, peer, differing, is_repair),
             Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
@@ -339,10 +345,58 @@ impl Transfer {
         self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
     }
 
+    /// Stores the markers of a piece at once, and keeps its clock until the last piece.
+    pub(crate) fn on_piece(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        number: u32,
+        mut piece: Promise,
+    ) -> Result<(), Abandoned> {
+        if !self.is_answer(cx, from, number) {
+            return Ok(());
+        }
+        self.admit(cx, state, from, &piece)?;
+        let Some(request @ Request { method: Method::Opening { .. } | Method::BySketch { .. }, .. }) =
+            &mut self.request
+        else {
+            return Ok(());
+        };
+        request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
+        if piece.has_markers() {
+            self.rows.push((from, Row::Piece(piece)));
+        } else {
+            self.go_on(cx, state.replica());
+        }
+        Ok(())
+    }
+
+    /// Checks a promise or a piece, by itself and against the earlier pieces.
+    fn admit(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        piece: &Promise,
+    ) -> Result<(), Abandoned> {
+        if let Some(earlier) = self.request.as_ref().and_then(|request| request.pieces.as_ref()) {
+            let is_repeated = piece.clock.replicas().any(|replica| earlier.last(replica) > 0);
+            if is_repeated || earlier.weight() + piece.clock.weight() > PROMISE_CLOCK_BYTES_MAX {
+                cx.refuse(from, Refusal::BogusClock);
+                return Err(Abandoned::Barren);
+            }
+        }
+        let is_current = |replica: ReplicaId| {
+            state.members().get(replica.node).is_some_and(|member| member.generation == replica.generation)
+        };
+        state.replica().admit_promise(piece, is_current).map_err(|why| self.refuse(cx, from, &why))
+    }
+
     pub(crate) fn on_promise(
         &mut self,
         cx: &mut Context,
-        replica: &Replica,
+        state: &State,
         from: NodeId,
         number: u32,
         (promise, cells, symbols): (Option<Promise>, u64, Vec<Symbol>),
@@ -351,6 +405,7 @@ impl Transfer {
             return Ok(());
         }
         let promise = promise.ok_or(Abandoned::Barren)?;
+        self.admit(cx, state, from, &promise)?;
         let Some(request) = &mut self.request else { return Ok(()) };
         let by_sketch = |requested| match symbols.is_empty() {
             true => Method::ByRange,
@@ -358,7 +413,7 @@ impl Transfer {
         };
         request.method = match &request.method {
             Method::Opening { is_repair: true, .. } => {
-                let damaged = replica.damaged().cloned().collect();
+                let damaged = state.replica().damaged().cloned().collect();
                 Method::ByName { differing: Differing::new(BTreeSet::new(), damaged), is_repair: true }
             }
             Method::Opening { symbols: requested, .. } => by_sketch(*requested),
@@ -367,8 +422,9 @@ impl Transfer {
             Method::ByName { .. } | Method::ByRange => return Ok(()),
         };
         request.of = usize::try_from(cells).ok();
-        replica.admit_promise(&promise).map_err(|why| self.refuse(cx, from, &why))?;
+        let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(Promise::of_clock);
         self.rows.push((from, Row::Promised(promise)));
+        self.rows.extend(earlier.into_iter().flat_map(Promise::into_pieces).map(|it| (from, Row::Piece(it))));
         Ok(())
     }
 
@@ -532,6 +588,10 @@ impl Transfer {
                     // It was checked when the promise arrived.
                     let _ = state.acknowledged(from, &promise.clock);
                     state.replica_mut().promise(promise)
+                }
+                Row::Piece(piece) => {
+                    let _ = state.acknowledged(from, &piece.clock);
+                    state.replica_mut().promise_piece(&piece)
                 }
                 Row::Joined(slice) => replica.join(&slice),
                 Row::Covered => {

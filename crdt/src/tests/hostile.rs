@@ -126,7 +126,8 @@ fn skipped_dots_are_covered_and_not_used() {
     assert_eq!(other.stage_remote(removes(far), NOON), refused);
     assert_eq!(other.stage_remote(removes(far - 1), NOON), Staged::New);
     let promise = Promise { clock: Clock::up_to(Dot::new(replica_id(2), far)), ..Promise::default() };
-    assert_eq!(other.admit_promise(&promise), Err(Refusal::TooFarAhead { counter: far }));
+    assert_eq!(other.admit_promise(&promise, |_| true), Err(Refusal::TooFarAhead { counter: far }));
+    assert_eq!(other.admit_promise(&promise, |_| false), Ok(()), "a former life needs no more dots");
 }
 
 /// Offers entries to a replica, then commits. Returns the number accepted, and the last refusal.

@@ -94,7 +94,7 @@ impl Lives {
     fn open(&mut self, to: usize, from: usize) {
         let promise = self.world.replicas[from].promised();
         if to != from && self.world.replicas[to].session().is_none() {
-            assert_eq!(self.world.replicas[to].admit_promise(&promise), Ok(()));
+            assert_eq!(self.world.replicas[to].admit_promise(&promise, |_| true), Ok(()));
             self.world.replicas[to].promise(promise.clone());
             self.log(to, Row::Promised(promise));
         }

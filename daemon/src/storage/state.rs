@@ -8,7 +8,7 @@ use super::cells::{BadPiece, Pieces, Scanned, scan};
 use super::database::ReadError;
 use super::rows::{Row as _, to_row};
 use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
-use chinwag_base::{Digest, Key, ReplicaId};
+use chinwag_base::{Digest, Key};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Row, Session, Stock};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Head {
     position: u64,
+    /// Without its clock, which is a list of its own.
     session: Option<Session>,
     unsettled: bool,
 }
@@ -33,6 +34,7 @@ pub(super) const COPIES: [&str; 2] = ["", "copy of "];
 
 const HEAD: &str = "head";
 const CLOCK: &str = "clock";
+const PROMISED: &str = "promised";
 const DOOMED: &str = "doomed";
 const DAMAGED: &str = "damaged";
 /// Left out after a cell was lost.
@@ -64,11 +66,13 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     drop(cells);
 
     let Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells: _ } = checkpoint;
-    let head = Head { position: *position, session: session.clone(), unsettled: *unsettled };
+    let bare = session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
+    let head = Head { position: *position, session: bare, unsettled: *unsettled };
     let damaged: Vec<&Key> = damaged.iter().collect();
     let mut lists: Vec<(&str, Vec<Vec<u8>>)> = vec![(HEAD, vec![to_row(&head)])];
-    let clocks = pieces_of_clock(clock).into_iter();
-    lists.push((CLOCK, clocks.map(|replicas| to_row(&clock.only(replicas))).collect()));
+    lists.push((CLOCK, clock.pieces().map(|piece| to_row(&piece)).collect()));
+    let promised = session.iter().flat_map(|session| session.clock.pieces());
+    lists.push((PROMISED, promised.map(|piece| to_row(&piece)).collect()));
     lists.push((DOOMED, doomed.chunks(NOTES_PER_PIECE).map(|notes| to_row(&notes)).collect()));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
     lists.push((DAMAGED, damaged.chunks(NOTES_PER_PIECE).map(|keys| to_row(&keys)).collect()));
@@ -96,14 +100,6 @@ pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     let Some(Ok(head)) = head else { return Ok(()) };
     txn.open_table(ROWS)?.retain_in(..=cut.min(head.position), |_, _| false)?;
     Ok(())
-}
-
-/// The replicas of a clock, so many to a piece that it fits a row. One with as many gaps as there may be does.
-fn pieces_of_clock(clock: &Clock) -> Vec<Vec<ReplicaId>> {
-    /// An id and a base, and a gap, encoded at most.
-    const REPLICA_BYTES: usize = 64;
-    const GAP_BYTES: usize = 18;
-    pieces(clock.replicas(), |replica| REPLICA_BYTES + GAP_BYTES * clock.gaps_of(*replica))
 }
 
 /// Items in pieces that fit a row.
@@ -164,20 +160,23 @@ pub(super) fn read_copy(table: &impl Pieces, copy: &str) -> Result<Checkpoint, R
     let head: Head = list(table, copy, HEAD)?
         .pop()
         .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is not there".into()))?;
-    let mut clock = Clock::new();
-    for piece in list::<Clock>(table, copy, CLOCK)? {
-        clock.merge(&piece);
-    }
+    let promised = read_clock(table, copy, PROMISED)?;
     Ok(Checkpoint {
         position: head.position,
-        clock,
-        session: head.session,
+        clock: read_clock(table, copy, CLOCK)?,
+        session: head.session.map(|session| Session { clock: promised, ..session }),
         unsettled: head.unsettled,
         digest: list::<Digest>(table, copy, DIGEST)?.pop(),
         doomed: list::<Vec<(Dot, Key)>>(table, copy, DOOMED)?.concat(),
         damaged: list::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
         cells: Vec::new(),
     })
+}
+
+fn read_clock(table: &impl Pieces, copy: &str, name: &str) -> Result<Clock, ReadError> {
+    let mut clock = Clock::new();
+    list::<Clock>(table, copy, name)?.iter().for_each(|piece| clock.merge(piece));
+    Ok(clock)
 }
 
 fn list<T: DeserializeOwned + Serialize>(

@@ -299,24 +299,23 @@ async fn check(store: Store, checkpoint: Checkpoint, cut: u64) -> Stored {
     answer
 }
 
-/// The largest clock that whole cells can be under is read again, in the row that promises them and in the checkpoint.
+/// The clock is read again, from the rows that promise it and from the checkpoint.
 #[tokio::test]
-async fn a_promise_with_as_many_lives_as_there_may_be_fits_a_row() {
+async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
     let (_dir, path) = place();
     let mut clock = Clock::new();
-    for n in 0..CLOCK_REPLICAS_MAX as u64 {
+    for n in 0..=CLOCK_REPLICAS_MAX as u64 {
         let generation = Generation::new(u64::MAX - (n << 32));
         clock.insert(Dot::new(ReplicaId { node: node((n % 50) as u8), generation }, 1));
     }
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
-    let row = LogRow::Promised(Promise { clock, ..Promise::default() });
-    assert!(replica.replay(1, row.clone()));
+    let pieces = Promise::of_clock(clock.clone()).into_pieces().into_iter().map(LogRow::Piece);
+    let rows: Vec<LogRow> = std::iter::once(LogRow::Promised(Promise::default())).chain(pieces).collect();
+    assert!((1..).zip(&rows).all(|(position, row)| replica.replay(position, row.clone())));
     let checkpoint = replica.checkpoint();
-    let mut rest = replica.session().unwrap().clock.clone();
-    assert!(rest.is_told_whole() && rest.len() == CLOCK_REPLICAS_MAX);
 
     let (storage, thread, mut stored) = start(open(&path, NOW, 1).unwrap().store);
-    storage.commit(BatchId(1), 1, vec![row.clone()], Vec::new());
+    storage.commit(BatchId(1), 1, rows.clone(), Vec::new());
     assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
     storage.checkpoint(Box::new(checkpoint), 0);
     assert!(matches!(stored.recv().await, Some(Stored::Checkpointed)));
@@ -324,9 +323,8 @@ async fn a_promise_with_as_many_lives_as_there_may_be_fits_a_row() {
     thread.join().unwrap();
     let opened = open(&path, NOW, 2).unwrap();
     assert!(opened.bad_rows.is_empty(), "{:?}", opened.bad_rows);
-    assert_eq!(opened.state.rows, [(1, row)]);
-    rest.merge(&opened.state.checkpoint.session.unwrap().clock);
-    assert_eq!(rest.len(), CLOCK_REPLICAS_MAX);
+    assert!(opened.state.rows.into_iter().eq((1..).zip(rows)));
+    assert!(opened.state.checkpoint.session.unwrap().clock == clock);
 }
 
 /// The store does what the reference in memory does.

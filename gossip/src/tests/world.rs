@@ -400,8 +400,11 @@ impl World {
                 assert_eq!(*both, summary.both());
             }
             Message::Promise { promise: Some(promise), .. } => {
-                assert_eq!(promise.clock, *durable);
+                let is_last_piece = self.traffic.by_name.contains_key("piece");
+                assert!(promise.clock == *durable || is_last_piece && durable.contains_all(&promise.clock));
             }
+            Message::Piece { piece, .. } => assert!(durable.contains_all(&piece.clock)),
+            Message::NextPiece { .. } => {}
             Message::Same { .. } | Message::Tell | Message::Want { .. } => {}
             Message::Open { .. } | Message::Promise { .. } | Message::Cells { .. } => {}
             Message::Further { .. } | Message::Symbols { .. } => {}
@@ -576,6 +579,7 @@ impl Node {
                     }
                 }
                 Row::Promised(promise) => self.promised = promise.clock.clone(),
+                Row::Piece(piece) => self.promised.merge(&piece.clock),
                 Row::Covered => self.durable.merge(&self.promised),
                 Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
             }

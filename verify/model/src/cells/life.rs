@@ -146,7 +146,7 @@ impl Life {
             Step::Entry(id) => self.entry(rules, &said.writes.get(*id).entry),
             Step::Promise(id) => {
                 let promise = said.promises.get(*id).clone();
-                self.has_refused |= self.replica.admit_promise(&promise).is_err();
+                self.has_refused |= self.replica.admit_promise(&promise, |_| true).is_err();
                 self.replica.promise(promise.clone());
                 self.is_told = false;
                 self.disk.log(&self.replica, Row::Promised(promise));

@@ -49,6 +49,7 @@ impl Disk {
             match row {
                 Row::Bundle(bundle) => bundle.dots().for_each(|dot| _ = self.covers.insert(dot)),
                 Row::Promised(promise) => self.promised = promise.clock.clone(),
+                Row::Piece(piece) => self.promised.merge(&piece.clock),
                 Row::Covered => self.covers.merge(&self.promised),
                 Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
             }

@@ -1,0 +1,83 @@
+//! A promise in pieces.
+//!
+//! A replica accepts more process lives and more markers than fit a frame or a row of the log, and a newcomer needs all of
+//! them. So a large [`Promise`] is sent and stored in pieces. Markers may be applied before the session opens, as after an
+//! abandoned session. The clock counts only as a whole: a part of it could cover a removal but not the removed write, for
+//! which the promise has no marker.
+
+use crate::{Clock, Dot, Promise, Run};
+use chinwag_base::limits::PROMISE_PIECE_BYTES_MAX;
+use chinwag_base::{Key, ReplicaId};
+
+/// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
+const REPLICA_BYTES: usize = 64;
+const GAP_BYTES: usize = 18;
+const RUN_BYTES: usize = 36;
+
+impl Clock {
+    /// A cheap upper bound of its encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        self.len() * REPLICA_BYTES + self.gaps() * GAP_BYTES
+    }
+
+    /// The clock in pieces of at most [`PROMISE_PIECE_BYTES_MAX`] each, which share no replica.
+    pub fn pieces(&self) -> impl Iterator<Item = Clock> + '_ {
+        let weight = |replica: &ReplicaId| REPLICA_BYTES + GAP_BYTES * self.gaps_of(*replica);
+        groups(self.replicas(), weight).map(|replicas| self.only(replicas))
+    }
+}
+
+impl Promise {
+    /// A cheap upper bound of its encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        let markers = self.doomed.iter().map(doomed_weight).chain(self.floors.iter().map(floor_weight));
+        self.clock.weight() + markers.sum::<usize>()
+    }
+
+    /// Splits it into at least one piece of at most [`PROMISE_PIECE_BYTES_MAX`] each.
+    pub fn into_pieces(self) -> Vec<Promise> {
+        if self.weight() <= PROMISE_PIECE_BYTES_MAX {
+            return vec![self];
+        }
+        let Promise { clock, doomed, floors } = self;
+        let lives = clock.pieces().map(Promise::of_clock);
+        let doomed = groups(doomed, doomed_weight).map(|doomed| Promise { doomed, ..Promise::default() });
+        let floors = groups(floors, floor_weight).map(|floors| Promise { floors, ..Promise::default() });
+        doomed.chain(floors).chain(lives).collect()
+    }
+
+    /// A promise without markers.
+    pub fn of_clock(clock: Clock) -> Promise {
+        Promise { clock, ..Promise::default() }
+    }
+
+    /// Whether it has doomed dots or floors.
+    pub fn has_markers(&self) -> bool {
+        !self.doomed.is_empty() || !self.floors.is_empty()
+    }
+}
+
+fn doomed_weight((_, key): &(Dot, Key)) -> usize {
+    REPLICA_BYTES + key.as_str().len()
+}
+
+fn floor_weight((key, ..): &(Key, ReplicaId, Run)) -> usize {
+    REPLICA_BYTES + RUN_BYTES + key.as_str().len()
+}
+
+/// Consecutive items in groups that fit a piece.
+fn groups<T>(
+    items: impl IntoIterator<Item = T>,
+    weight: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = Vec<T>> {
+    let mut items = items.into_iter().peekable();
+    std::iter::from_fn(move || {
+        let mut group = vec![items.next()?];
+        let mut bytes = weight(&group[0]);
+        while let Some(item) = items.next_if(|item| bytes + weight(item) <= PROMISE_PIECE_BYTES_MAX) {
+            bytes += weight(&item);
+            group.push(item);
+        }
+        Some(group)
+    })
+}
