@@ -39,6 +39,10 @@ pub struct Cell {
     /// Whether it, or a part of it, expires with the daemon that wrote it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
+    /// Each value that expires, if the content is a set, a map or a conflict. Without this list, the two fields above apply to
+    /// all of the content.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expiries: Vec<Expiry>,
     /// Names what it holds, for a write on the condition that it still does. Every write changes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Digest>,
@@ -48,8 +52,38 @@ impl Cell {
     /// A cell without a version and without an expiry.
     pub fn new(key: impl Into<String>, content: Content) -> Self {
         let (field, version, expires_unix_ms, ephemeral) = (Vec::new(), None, None, false);
-        Cell { key: key.into(), field, content, version, expires_unix_ms, ephemeral }
+        Cell { key: key.into(), field, content, version, expires_unix_ms, ephemeral, expiries: Vec::new() }
     }
+
+    /// The same cell, of which these values expire.
+    pub fn expiring(self, expiries: Vec<Expiry>) -> Self {
+        let is_one_value = matches!(self.content, Content::Register { .. } | Content::Flag { .. });
+        Cell {
+            expires_unix_ms: expiries.iter().filter_map(|expiry| expiry.expires_unix_ms).min(),
+            ephemeral: expiries.iter().any(|expiry| expiry.ephemeral),
+            expiries: if is_one_value { Vec::new() } else { expiries },
+            ..self
+        }
+    }
+}
+
+/// A register's value, a set's element or a flag that expires.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiry {
+    /// The field that holds it: the names from the key down to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub field: Vec<String>,
+    /// Register, set or flag.
+    pub kind: Kind,
+    /// The element of a set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub element: Option<Bytes>,
+    /// When it expires, unless it is ephemeral.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_unix_ms: Option<u64>,
+    /// Whether it expires with the daemon that wrote it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ephemeral: bool,
 }
 
 /// The type of a cell.

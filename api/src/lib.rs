@@ -64,6 +64,7 @@ pub mod diff;
 pub mod doctor;
 pub mod event;
 pub mod explain;
+pub mod export;
 pub mod failure;
 pub mod forget;
 pub mod grants;
@@ -88,7 +89,8 @@ mod texts;
 
 pub use bytes::{Base64, Bytes};
 pub use cell::{
-    Cell, CellQuery, Cells, CellsQuery, Content, Count, KeyRow, Keys, KeysQuery, Kind as CellKind, Sibling,
+    Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyRow, Keys, KeysQuery, Kind as CellKind,
+    Sibling,
 };
 pub use check::{Check, CheckQuery, CheckedRecords, CheckedStore};
 pub use chinwag_base::{BlobHash, Digest, Pattern};
@@ -118,7 +120,7 @@ pub use overlay::{
     StopRequest, Through,
 };
 pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};
-pub use schema::{Schema, from_json, to_json};
+pub use schema::{Schema, from_json, to_json, to_printable_json};
 pub use snapshot::SnapshotTaken;
 pub use status::{
     Coming, Counts, Gossip, Health, InStep, OpenDoor, Phi, Problem, ReachKind, Reachability, Status, Version,

@@ -1,6 +1,6 @@
 //! The name and version that each reply carries.
 
-use chinwag_base::key::printable;
+use chinwag_base::key::{is_unprintable, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -22,6 +22,24 @@ struct Tagged<'a, T> {
 pub fn to_json<T: Schema>(reply: &T) -> String {
     serde_json::to_string(&Tagged { schema: T::SCHEMA, body: reply })
         .expect("a reply encodes, because its maps have text for keys and its types never fail")
+}
+
+/// The same with every character escaped that can control a terminal. JSON itself escapes only the ASCII ones.
+/// Such characters occur in strings only, so the meaning stays.
+pub fn to_printable_json<T: Schema>(reply: &T) -> String {
+    let text = to_json(reply);
+    if !text.contains(is_unprintable) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len() + 16);
+    for c in text.chars() {
+        if is_unprintable(c) {
+            c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| escaped += &format!("\\u{unit:04x}"));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 /// Reads what [`to_json`] writes, and the same without a schema, as a person may write it.

@@ -35,6 +35,8 @@ pub const REMOVED_DOTS_MAX: usize = 4 * SET_ELEMENTS_MAX;
 /// are refused, except for deletes. Received entries are accepted up to twice the limit, because they are already
 /// durable elsewhere; beyond that, none are accepted and the replica falls behind.
 pub const STATE_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// One key as JSON, in a reply or in a line of an export. A map can take all of the state, and base64 adds a third.
+pub const CELL_JSON_BYTES_MAX: usize = 2 * STATE_BYTES_MAX;
 /// Writes and received entries that may wait for the disk before new writes are refused.
 pub const STAGED_ENTRIES_MAX: usize = 8_192;
 /// Bytes of entries that may wait for the disk before new writes are refused.

@@ -3,8 +3,8 @@
 use crate::called::Called;
 use crate::text::{Side, table};
 use anstyle::{AnsiColor, Style};
-use chinwag_api::{Failure, Schema, to_json};
-use chinwag_base::key::{is_unprintable, printable};
+use chinwag_api::{Failure, Schema, to_printable_json};
+use chinwag_base::key::printable;
 use std::io::{self, IsTerminal as _, Write};
 
 /// When to colour.
@@ -164,7 +164,7 @@ impl Output {
     /// A reply as one JSON object if `--json` is set. Returns whether it is.
     pub(crate) fn json<T: Schema>(&mut self, reply: &T) -> io::Result<bool> {
         if self.json {
-            self.line(&json(reply))?;
+            self.line(&to_printable_json(reply))?;
         }
         Ok(self.json)
     }
@@ -200,7 +200,7 @@ impl Output {
         let mut failure = failure.clone();
         failure.tries.iter_mut().for_each(|hint| *hint = self.spell(hint));
         if self.json {
-            return self.prose(&json(&failure));
+            return self.prose(&to_printable_json(&failure));
         }
         let mut text = format!("{} {}", self.paint_prose(Tone::Bad, "error:"), printable(&failure.message));
         for why in &failure.because {
@@ -212,24 +212,6 @@ impl Output {
         }
         self.prose(&text)
     }
-}
-
-/// A reply as JSON, with every character escaped that can control a terminal. JSON itself escapes only the ASCII ones.
-/// Such characters occur in strings only, so the meaning stays.
-pub(crate) fn json<T: Schema>(reply: &T) -> String {
-    let text = to_json(reply);
-    if !text.contains(is_unprintable) {
-        return text;
-    }
-    let mut escaped = String::with_capacity(text.len() + 16);
-    for c in text.chars() {
-        if is_unprintable(c) {
-            c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| escaped += &format!("\\u{unit:04x}"));
-        } else {
-            escaped.push(c);
-        }
-    }
-    escaped
 }
 
 fn painted(color: bool, tone: Tone, text: &str) -> String {

@@ -282,13 +282,9 @@ impl Terms {
         without_lent(key, cell, |dot, lease| lease == Lease::Life || self.is_over(dot, lease))
     }
 
-    /// When the first of a cell's leases is over that have an end.
-    pub(crate) fn first_end(&self, cell: &Cell) -> Option<WallTime> {
-        let end = |(dot, lease)| match lease {
-            Lease::Until { unix_ms } => Some(self.ends.get(&dot).map_or(unix_ms, End::at)),
-            Lease::Life => None,
-        };
-        cell.leases().filter_map(end).min().map(WallTime::from_unix_ms)
+    /// A dot's lease with the end that it has by this replica's clock.
+    pub(crate) fn by_local_clock(&self, dot: Dot, lease: Lease) -> Lease {
+        self.ends.get(&dot).map_or(lease, |end| Lease::Until { unix_ms: end.at() })
     }
 
     /// When the first of these cells' leases is over that aren't yet, and whether one lasts as long as a process life.

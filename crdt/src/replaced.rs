@@ -8,8 +8,8 @@ use crate::account::Account;
 use crate::counter::{Counter, Share};
 use crate::store::CellStore;
 use crate::whole::{Extent, Part, PartId, Row, Session, Slice, keys_after};
-use crate::{Cell, Clock, Kind, Read};
-use chinwag_base::{Key, WallTime};
+use crate::{Cell, Clock, Expiry, Kind, Read, expiry};
+use chinwag_base::Key;
 use std::collections::BTreeMap;
 
 /// A key, or a field of one, as readers see it before it loses something.
@@ -19,8 +19,8 @@ pub struct Replaced {
     pub key: Key,
     /// What it holds.
     pub was: Read,
-    /// When the first of its leases is over.
-    pub expires: Option<WallTime>,
+    /// Which of its values expire.
+    pub expiries: Vec<Expiry>,
     /// Whether another write takes its place. Otherwise it is deleted, at least in part.
     pub is_overwritten: bool,
 }
@@ -112,8 +112,12 @@ impl CellStore {
                 Some(Read::Conflict(reads)) => reads,
                 read => read.into_iter().collect(),
             };
-            let (expires, is_overwritten) = (self.terms().first_end(&before), !is_deleted);
-            let replaced_as = |was| Replaced { key: key.clone(), was, expires, is_overwritten };
+            let expiries = expiry::of_cell(key, &before, self.terms());
+            let replaced_as = |was: Read| {
+                let expiries =
+                    expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();
+                Replaced { key: key.clone(), was, expiries, is_overwritten: !is_deleted }
+            };
             replaced.extend(reads.into_iter().map(replaced_as));
         }
     }

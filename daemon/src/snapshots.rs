@@ -11,7 +11,7 @@ use crate::clock;
 use crate::daemon::Shared;
 use crate::health::free_bytes;
 use crate::http;
-use chinwag_api::schema::to_json;
+use chinwag_api::export::{Damage, Encoder, Verifier};
 use chinwag_api::{Failure, Kind, SnapshotTaken};
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_base::{Moment, WallTime};
@@ -20,7 +20,7 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -61,6 +61,23 @@ pub struct Snapshot {
     pub at: WallTime,
     /// The size of the file.
     pub bytes: u64,
+}
+
+impl Snapshot {
+    /// Reads the file and verifies its checksums.
+    ///
+    /// # Errors
+    /// `InvalidData` if it has changed since it was written; otherwise the system's.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        let invalid = |damage: Damage| io::Error::new(io::ErrorKind::InvalidData, damage);
+        let mut verifier = Verifier::default();
+        for line in BufReader::new(File::open(&self.path)?).split(b'\n') {
+            if !verifier.line(&line?).map_err(invalid)? {
+                return Err(invalid(Damage::Checksum));
+            }
+        }
+        verifier.finish().map_err(invalid)
+    }
 }
 
 /// The snapshots in a daemon's data directory, the newest first.
@@ -146,7 +163,7 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
     let file = crate::home::open_private(unfinished).map_err(failed)?;
     file.set_len(0).map_err(failed)?;
     let mut lines = BufWriter::new(file);
-    let (mut keys, mut bytes, mut after) = (0, 0, None);
+    let (mut encoder, mut keys, mut bytes, mut after) = (Encoder::default(), 0, 0, None);
     loop {
         let free = free_bytes(dir).unwrap_or(u64::MAX);
         if free < SNAPSHOT_FREE_BYTES_MIN {
@@ -154,11 +171,12 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
         }
         let engine = shared.running().await?;
         let page = http::page(&engine, String::new(), after, false, u32::MAX).await?;
-        for cell in &page.cells {
-            let line = to_json(cell) + "\n";
-            lines.write_all(line.as_bytes()).map_err(failed)?;
-            bytes += line.len() as u64;
+        let mut text = encoder.push(&page.cells);
+        if page.next.is_none() {
+            text += &std::mem::take(&mut encoder).finish();
         }
+        lines.write_all(text.as_bytes()).map_err(failed)?;
+        bytes += text.len() as u64;
         keys += page.cells.len() as u64;
         if bytes > SNAPSHOTS_BYTES_MAX {
             return Err(refused(format!("all keys take more than {} MiB", SNAPSHOTS_BYTES_MAX >> 20)));

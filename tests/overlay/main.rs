@@ -21,6 +21,7 @@ mod addresses;
 mod admission;
 mod alone;
 mod as_root;
+mod backup;
 mod book;
 mod browser;
 mod configuration;

@@ -161,13 +161,15 @@ async fn of_many_who_take_a_lock_at_once_one_has_it() {
     assert_eq!(taken, 1);
 }
 
-/// All that a daemon holds, as an export shows it, but for the versions: they name writes, and other writes made it.
+/// All that a daemon holds, as an export shows it, but for checksums and versions: other writes made it.
 async fn exported(ground: &Ground, line: &str) -> Vec<serde_json::Value> {
     let told = ground.type_in(line).await.exits(0);
     let mut lines: Vec<serde_json::Value> =
         told.out.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     for line in &mut lines {
-        assert!(line.as_object_mut().unwrap().remove("version").is_some(), "{line}");
+        let fields = line.as_object_mut().unwrap();
+        fields.remove("lines");
+        assert!(fields.remove("version").is_some() && fields.remove("checksum").is_some(), "{line}");
     }
     lines
 }
@@ -246,7 +248,7 @@ async fn what_is_exported_and_imported_elsewhere_reads_the_same() {
     .await
     .unwrap();
     let skip = fresh.cli(["import", file, "--existing", "skip", "--json"]).await.exits(0).json();
-    assert_eq!((&skip["imported"], &skip["skipped"]), (&1.into(), &(all.len() - 1).into()), "{skip}");
+    assert_eq!((&skip["imported"], &skip["kept"]), (&1.into(), &(all.len() - 1).into()), "{skip}");
     let changed = exported(&fresh, "export").await;
     assert_eq!(changed.iter().filter(|line| !all.contains(line)).count(), 2);
     beta.write(vec![WriteOp::Del { key: "zero".into(), kind: None }, add("zero", &["a set now"])])
@@ -296,7 +298,7 @@ async fn a_line_about_a_field_leaves_what_is_beside_it() {
         $ chinwag import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag import map --existing skip
-        0 keys imported · 1 skipped
+        0 keys imported · 1 kept
         $ chinwag import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag get m
@@ -340,11 +342,6 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
         ("kind", r#"{"key":"b","kind":"tree"}"#),
         ("key", r#"{"key":"","kind":"register","value":"1"}"#),
         ("base64", r#"{"key":"b","kind":"register","value_base64":"?"}"#),
-        (
-            "conflict",
-            r#"{"key":"b","kind":"conflict","contents":[{"kind":"counter","count":1},{"kind":"set","elements":["x"]}]}"#,
-        ),
-        ("counter", r#"{"key":"b","kind":"counter","count":"18446744073709551616"}"#),
         ("twice", good),
     ] {
         file(&ground, name, &format!("{good}\n\n{line}\n"));
@@ -384,14 +381,6 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
         ! error: line 3: a key needs at least one character
         !   nothing of lines 1 to 3 is written
         ? 2
-        $ chinwag import conflict
-        ! error: line 3: b is in conflict
-        !   it was written concurrently as a counter and a set; keep one of them in the line
-        ? 4
-        $ chinwag import counter
-        ! error: line 3: b is too large: 18446744073709551616
-        !   one daemon adds less than 2^64 to a counter; several have added to this one
-        ? 4
         $ chinwag import long
         ! error: line 2: a value has at most 65536 bytes, this one has 65537
         !   nothing of lines 1 to 2 is written
@@ -422,7 +411,7 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
         $ chinwag import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag export
-        {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]"}
+        {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]","lines":1,"checksum":"[..]"}
         ! 1 key exported
         "#,
     )

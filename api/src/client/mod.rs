@@ -28,8 +28,8 @@ use crate::write::{WriteReply, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Bytes of one reply. The largest is a set of 10,000 elements of 4 KiB, in base64.
-pub const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Bytes of one reply, unless it has cells. A bound against a program that is not a daemon.
+const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long an answer may take that waits for nothing: a daemon that is only slow answers well within it.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much longer than the daemon was asked to wait we wait for the daemon.
@@ -142,7 +142,7 @@ impl Client {
     /// Those of [`Client::cell`].
     pub async fn field(&self, key: &str, field: &[String], query: &CellQuery) -> Result<Cell, Failure> {
         let path = paths::cell(key, field) + &paths::query(query);
-        self.get(&path, self.patience(query.timeout_ms)).await
+        self.get_cells(&path, self.patience(query.timeout_ms)).await
     }
 
     /// One page of cells.
@@ -151,7 +151,7 @@ impl Client {
     /// `timeout` where `after_write` was waited for in vain, or why it could not be asked.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
         let path = paths::CELLS.to_owned() + &paths::query(query);
-        self.get(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
+        self.get_cells(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
     /// One page of keys.

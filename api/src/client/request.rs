@@ -28,6 +28,14 @@ impl Client {
         parse(&self.get_body(path, JSON, REPLY_BYTES_MAX, patience).await?)
     }
 
+    /// The same for a reply with cells, one of which can be as large as the state.
+    pub(super) async fn get_cells<T>(&self, path: &str, patience: Duration) -> Result<T, Failure>
+    where
+        T: Schema + DeserializeOwned,
+    {
+        parse(&self.get_body(path, JSON, chinwag_base::limits::CELL_JSON_BYTES_MAX, patience).await?)
+    }
+
     pub(super) async fn post<T>(
         &self,
         path: &str,

@@ -1,12 +1,14 @@
 use super::Context;
 use super::after::AfterArgs;
-use crate::{End, complete, output, text};
+use crate::{End, complete, text};
+use chinwag_api::export::Encoder;
 use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 
 /// Write all keys to standard output, one JSON object a line
 ///
 /// Each line is what `get --json` prints for the key: its type and value, with all versions of a register that has
-/// several. `chinwag import` reads the lines.
+/// several. `chinwag import` reads the lines. Each line ends with a `checksum` and the last one has the number of `lines`,
+/// so that a file that is damaged or cut short is refused.
 ///
 /// The exit code is 1 if no key begins with the given text.
 ///
@@ -28,12 +30,13 @@ impl ExportArgs {
         let prefix = self.prefix.map(|prefix| prefix.trim_end_matches('*').to_owned());
         let is_chosen = prefix.as_deref().is_some_and(|prefix| !prefix.is_empty());
         let query = CellsQuery { prefix, after_write, timeout_ms, ..CellsQuery::default() };
-        let mut count = 0;
+        let (mut encoder, mut count) = (Encoder::default(), 0);
         pages(&client, query, |cells| {
             count += cells.len() as u64;
-            context.out.raw(lines(&cells).as_bytes())
+            context.out.raw(encoder.push(&cells).as_bytes())
         })
         .await?;
+        context.out.raw(encoder.finish().as_bytes())?;
         context.out.say(&format!("{} exported", text::count(count, "key")))?;
         // A script must not take it for a backup.
         Ok(if is_chosen && count == 0 { Exit::No } else { Exit::Yes })
@@ -54,9 +57,4 @@ pub(super) async fn pages(
             return Ok(());
         }
     }
-}
-
-/// Cells as the lines of an export.
-pub(super) fn lines(cells: &[Cell]) -> String {
-    cells.iter().map(|cell| output::json(cell) + "\n").collect()
 }

@@ -1,40 +1,33 @@
-mod line;
-
 use super::Context;
+use super::backup::{self, Completeness, Omitted, Plan, Weight};
 use super::write::{WaitArgs, held, place};
-use crate::input::{Lines, at_line};
+use crate::input::at_line;
 use crate::time::now_unix_ms;
 use crate::{End, text};
-use chinwag_api::client::REPLY_BYTES_MAX;
 use chinwag_api::{
     Cell, CellKind, CellQuery, Client, Condition, Content, Exit, Failure, Kind, Operation, Schema, WriteOp,
-    WriteReply, from_json,
+    WriteReply,
 };
-pub(super) use line::ops_of;
-use line::{plus, time_left, weight};
 use serde::Serialize;
 use std::path::PathBuf;
 
-/// Operations in one write: a commit's worth. A request takes four times as many, which leaves room for the deletions of
-/// existing values.
-const BATCH_OPS: usize = 256;
-/// Bytes of keys and values in one write: JSON can make them six times as long, which still fits a request.
-const BATCH_BYTES: usize = 1024 * 1024;
 /// Deletions of existing values in one write: with the batch's own operations they fit a request.
-const DELETIONS_MAX: usize = 2 * BATCH_OPS;
+const DELETIONS_MAX: usize = 2 * Weight::BATCH_WRITES;
 /// Tries of a batch whose keys change meanwhile.
 const TRIES_MAX: usize = 8;
 
 /// Write the lines that `export` printed
 ///
+/// The whole file is read and verified first. If it is damaged, cut short or empty, nothing is written and the exit code is 1.
+/// Lines without a `checksum`, such as those written by hand, are not verified.
+///
 /// Each line is written with its type: a register's value, a counter's sum as one increment, a set's elements, a flag, a
 /// map's fields. They are ordinary writes of this daemon, in batches of all or nothing. The first line that fails ends
-/// the import, and the error names it. Of a register with several versions the winner is written. A key with several
-/// concurrent types is an error, and so is a key that exists, unless --existing says otherwise. A set or a map of more
-/// than 256 writes takes several batches. An empty set is no key, so nothing is written for it.
+/// the import, and the error names it. A key that exists is an error, unless --existing says otherwise. A set or a map of
+/// more than 256 writes takes several batches.
 ///
-/// A register or a flag with an expiry gets the time that is left; expired ones, and those that were bound to a daemon,
-/// are skipped. Elements of sets and fields of maps are written without their expiry.
+/// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
+/// to a daemon, and all but the first of concurrent values or types. Then their keys are named, and the exit code is 1.
 ///
 /// After an error, earlier batches stay written: go on with `--existing skip`, or with `--existing overwrite` if there
 /// are sets of more than 256 elements, which can be written in part.
@@ -45,6 +38,9 @@ pub(crate) struct ImportArgs {
     /// For a key that exists: fail, skip or overwrite
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     existing: Existing,
+    /// Accept an export of which lines are missing, as after grep or head
+    #[arg(long)]
+    partial: bool,
     #[command(flatten)]
     wait: WaitArgs,
 }
@@ -68,8 +64,10 @@ struct Imported {
     imported: u64,
     /// Written keys that existed.
     overwritten: u64,
-    /// Keys left as they were.
-    skipped: u64,
+    /// Existing keys that were left as they were.
+    kept: u64,
+    #[serde(flatten)]
+    omitted: Omitted,
 }
 
 impl Schema for Imported {
@@ -79,20 +77,32 @@ impl Schema for Imported {
 impl ImportArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let client = context.client()?;
-        let mut lines = Lines::open(self.file.as_deref(), REPLY_BYTES_MAX, &mut context.out)?;
+        let completeness = if self.partial { Completeness::Partial } else { Completeness::Whole };
+        let cells = backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
+            .map_err(with_hint)?;
+        // An export that failed at once, or a file that was cut to nothing.
+        if cells.is_empty() {
+            return Err(Failure::new(Kind::NoSuchKey, "the input has no keys").into());
+        }
         let mut import = Import::new(client, self.existing, self.wait);
-        while let Some(line) = lines.next()? {
-            let taken = match from_json(&line.bytes) {
-                Ok(cell) => import.take(line.number, cell).await,
-                Err(why) => Err(line.unparsed("this is no line of an export", why)),
-            };
-            taken.map_err(|failure| import.ended_early(failure))?;
+        for (line, cell) in cells {
+            import.take(line, &cell).await.map_err(|failure| import.ended_early(failure))?;
         }
         import.flush().await.map_err(|failure| import.ended_early(failure))?;
         if !context.out.json(&import.done)? {
             context.out.line(&import.summary())?;
         }
-        Ok(Exit::Yes)
+        Ok(import.done.omitted.report(&mut context.out)?)
+    }
+}
+
+/// Adds to a failed verification how the intact lines can be imported.
+fn with_hint(failure: Failure) -> Failure {
+    match failure.kind {
+        Kind::CheckFailed => {
+            failure.hint("--partial, to import the lines that are left; remove damaged ones first")
+        }
+        _ => failure,
     }
 }
 
@@ -120,6 +130,8 @@ struct Part {
     found: Found,
     /// Whether a map was deleted before it.
     has_replaced: bool,
+    /// In the first part of a line: the values of the line that no part writes.
+    omitted: Omitted,
 }
 
 /// The state of a key when it was last read.
@@ -136,7 +148,7 @@ impl Part {
 }
 
 /// The types that a key holds.
-pub(super) fn kinds_of(content: &Content) -> Vec<CellKind> {
+fn kinds_of(content: &Content) -> Vec<CellKind> {
     match content {
         Content::Conflict { contents } => contents.iter().map(Content::kind).collect(),
         content => vec![content.kind()],
@@ -159,25 +171,29 @@ impl Import {
     }
 
     /// Adds a line to the batch, and writes the batch before if it is full.
-    pub(super) async fn take(&mut self, line: u64, cell: Cell) -> Result<(), Failure> {
-        let Some(ttl_ms) = time_left(&cell, now_unix_ms()) else {
-            self.done.skipped += 1;
-            return Ok(());
-        };
-        let mut ops = Vec::new();
-        ops_of(&cell.key, &cell.field, cell.content, &mut ops).map_err(|failure| at_line(line, failure))?;
-        ops.iter_mut().for_each(|op| op.ttl_ms = ttl_ms);
+    pub(super) async fn take(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
+        let Plan { ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
         for (number, op) in ops.into_iter().enumerate() {
             let is_first = number == 0;
             // The second write of a key must find the effect of the first.
             let is_there = is_first && self.batch.iter().any(|part| part.op.op.key() == op.op.key());
-            let (ops, bytes) = self.batch.iter().map(|part| weight(&part.op.op)).fold(weight(&op.op), plus);
-            if is_there || ops > BATCH_OPS || bytes > BATCH_BYTES {
+            let weight =
+                self.batch.iter().fold(Weight::of(&op.op), |sum, part| sum + Weight::of(&part.op.op));
+            if is_there || !weight.fits_batch() {
                 self.flush().await?;
             }
-            let at = cell.field.clone();
-            self.batch.push(Part { line, op, at, is_first, found: Found::Nothing, has_replaced: false });
+            let (at, omitted) = (cell.field.clone(), std::mem::take(&mut omitted));
+            self.batch.push(Part {
+                line,
+                op,
+                at,
+                is_first,
+                found: Found::Nothing,
+                has_replaced: false,
+                omitted,
+            });
         }
+        self.done.omitted.append(omitted);
         Ok(())
     }
 
@@ -218,6 +234,11 @@ impl Import {
     /// Keys that were written.
     pub(super) fn imported(&self) -> u64 {
         self.done.imported
+    }
+
+    /// The values that were not written.
+    pub(super) fn omitted(&self) -> &Omitted {
+        &self.done.omitted
     }
 
     /// The numbers of the lines that were skipped because their key exists.
@@ -329,7 +350,7 @@ impl Import {
         if self.existing == Existing::Skip {
             let exists = |part: &&Part| matches!(part.found, Found::Something { .. });
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
-            self.done.skipped += lines.len() as u64;
+            self.done.kept += lines.len() as u64;
             self.batch.retain(|part| !lines.contains(&part.line));
             self.existing_lines.extend(lines);
         }
@@ -341,6 +362,7 @@ impl Import {
             self.done.imported += 1;
             let has_replaced = part.has_replaced || matches!(part.found, Found::Something { .. });
             self.done.overwritten += u64::from(has_replaced);
+            self.done.omitted.append(part.omitted);
         }
         let judged = self.wait.judged(&reply);
         self.last = Some(reply);
@@ -380,14 +402,15 @@ impl Import {
     }
 
     fn summary(&self) -> String {
-        let Imported { imported, overwritten, skipped } = self.done;
+        let Imported { imported, overwritten, kept, ref omitted } = self.done;
         let mut summary = format!("{} imported", text::count(imported, "key"));
         if overwritten > 0 {
             summary += &format!(" ({} overwritten)", text::thousands(overwritten));
         }
-        if skipped > 0 {
-            summary += &format!(" · {} skipped", text::thousands(skipped));
+        if kept > 0 {
+            summary += &format!(" · {} kept", text::thousands(kept));
         }
+        summary += &omitted.summary();
         match &self.last {
             // With --wait, each batch has been waited for, so the last one stands for all.
             Some(reply) => format!("{summary} · {}", held(reply)),

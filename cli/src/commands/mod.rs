@@ -2,6 +2,7 @@
 
 pub(crate) mod add;
 mod after;
+mod backup;
 pub(crate) mod batch;
 pub(crate) mod check;
 pub(crate) mod compact;

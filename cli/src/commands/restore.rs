@@ -1,27 +1,25 @@
-use super::import::{kinds_of, ops_of};
+use super::backup::{self, Completeness, Omitted, Plan, Reason, Weight};
 use super::snapshots::listed;
 use super::write::WaitArgs;
-use super::{Context, export, summary};
-use crate::input::Lines;
+use super::{Context, summary};
 use crate::time::now_unix_ms;
 use crate::{End, complete, text};
-use chinwag_api::client::REPLY_BYTES_MAX;
 use chinwag_api::{
-    Cell, CellKind, Cells, CellsQuery, Client, Condition, Content, Exit, Failure, Kind, Pattern, Schema,
-    WriteOp, from_json,
+    Cell, CellQuery, Cells, CellsQuery, Client, Condition, Exit, Failure, Kind, Operation, Pattern, Schema,
+    export,
 };
 use chinwag_base::key::printable;
 use chinwag_daemon::snapshots::Snapshot;
 use futures::future::try_join_all;
 use jiff::Zoned;
 use serde::Serialize;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Keys written at once, each in a write of its own.
+/// Keys written at once, at most.
 const IN_FLIGHT: usize = 64;
 
 /// Write keys again as a snapshot has them
@@ -29,8 +27,12 @@ const IN_FLIGHT: usize = 64;
 /// Keys that match the pattern and were deleted or changed since the snapshot get its values. They are ordinary writes, which
 /// all members receive. Keys that are not in the snapshot stay, and so does a key that another client writes meanwhile.
 ///
-/// Overwritten values are saved first, in a file that `chinwag import` reads. Skipped are values that have expired or were bound
-/// to a daemon, and sets and maps with an expiry in them.
+/// Overwritten values are saved first, in a file that `chinwag import` reads. A damaged snapshot is refused. A set or a map
+/// with more than 256 differences takes several writes; after an error, the same command continues.
+///
+/// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
+/// to a daemon, and all but the first of concurrent values or types. If anything is skipped, its key is named and the exit code
+/// is 1.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreArgs {
     /// A name from `chinwag snapshots`, or its beginning, such as 2026-12-23; or latest, or yesterday
@@ -54,8 +56,8 @@ struct Restored {
     restored: u64,
     /// Keys with the same value as in the snapshot.
     unchanged: u64,
-    /// Keys of the snapshot that were not written, by the reason.
-    skipped: BTreeMap<&'static str, u64>,
+    #[serde(flatten)]
+    omitted: Omitted,
     /// The file with the overwritten values, if there are any.
     overwritten: Option<PathBuf>,
 }
@@ -70,58 +72,44 @@ impl RestoreArgs {
         let data = client.status().await?.data;
         let snapshots = listed(&data)?;
         let snapshot = chosen(&snapshots, &self.snapshot, &Zoned::now())?;
-        let mut lines = Lines::open(Some(&snapshot.path), REPLY_BYTES_MAX, &mut context.out)?;
+        let is_wanted = |cell: &Cell| self.pattern.matches(&cell.key);
+        let cells = backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out)
+            .map_err(|failure| {
+                let failure = failure.because(format!("the file is {}", snapshot.path.display()));
+                failure.hint("chinwag snapshots    lists others; each member has its own")
+            })?;
+        if cells.is_empty() {
+            let message = format!("no key in the snapshot {} matches {}", snapshot.name, self.pattern);
+            return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag snapshots").into());
+        }
         let mut present = Present::new(client.clone(), &self.pattern);
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
-        let mut restore = Restore { client, wait: self.wait, data, waiting: Vec::new(), done };
-        while let Some(line) = lines.next()? {
-            let was: Cell = from_json(&line.bytes).map_err(|why| {
-                let failure = line.unparsed("this is no line of a snapshot", why);
-                failure.because(format!("the file is {}", snapshot.path.display()))
-            })?;
-            if !self.pattern.matches(&was.key) {
+        let mut restore =
+            Restore { client, wait: self.wait, data, waiting: Vec::new(), weight: Weight::default(), done };
+        for (_, was) in cells {
+            let now = present.get(&was.key).await?;
+            let Plan { ops, omitted } = Plan::new(&was, now.as_ref(), now_unix_ms());
+            restore.done.unchanged += u64::from(ops.is_empty() && omitted.is_empty());
+            restore.done.omitted.append(omitted);
+            if ops.is_empty() {
                 continue;
             }
-            let now = present.get(&was.key).await?;
-            let state = |cell: &Cell| (cell.content.clone(), cell.expires_unix_ms, cell.ephemeral);
-            if now.as_ref().is_some_and(|now| state(now) == state(&was)) {
-                restore.done.unchanged += 1;
-            } else if let Some(why) = hindrance(&was) {
-                restore.skip(why);
-            } else if !self.dry_run {
-                restore.put(was, now).await?;
-            } else {
-                restore.done.restored += 1;
-                if !context.out.is_json() {
-                    let now = now.map_or_else(|| "deleted".to_owned(), |now| summary(&now.content));
-                    let key = printable(&was.key);
-                    context.out.line(&format!("{key}: {now} → {}", summary(&was.content)))?;
-                }
+            if !self.dry_run {
+                restore.put(Repair { key: was.key, now, ops }).await?;
+                continue;
+            }
+            restore.done.restored += 1;
+            if !context.out.is_json() {
+                let now = now.map_or_else(|| "deleted".to_owned(), |now| summary(&now.content));
+                context.out.line(&format!("{}: {now} → {}", printable(&was.key), summary(&was.content)))?;
             }
         }
         restore.flush().await?;
         let done = restore.done;
-        if done.restored + done.unchanged == 0 && done.skipped.is_empty() {
-            let message = format!("no key in the snapshot {} matches {}", done.snapshot, self.pattern);
-            return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag snapshots").into());
-        }
         if !context.out.json(&done)? {
             context.out.line(&done.summary(self.dry_run))?;
         }
-        Ok(Exit::Yes)
-    }
-}
-
-/// Why a key can't be written as it was.
-fn hindrance(cell: &Cell) -> Option<&'static str> {
-    match (&cell.content, cell.expires_unix_ms) {
-        (Content::Conflict { .. }, _) => Some("in conflict"),
-        _ if cell.ephemeral => Some("ephemeral"),
-        (_, None) => None,
-        (Content::Register { .. } | Content::Flag { .. }, Some(at)) => {
-            (at <= now_unix_ms()).then_some("expired")
-        }
-        (_, Some(_)) => Some("with an expiry inside"),
+        Ok(done.omitted.report(&mut context.out)?)
     }
 }
 
@@ -131,77 +119,83 @@ struct Restore {
     wait: WaitArgs,
     /// The daemon's data directory.
     data: PathBuf,
-    /// The next keys, as they were and as they are.
-    waiting: Vec<(Cell, Option<Cell>)>,
+    /// The next keys. They are written at once, each in requests of its own.
+    waiting: Vec<Repair>,
+    /// The weight of their operations.
+    weight: Weight,
     done: Restored,
 }
 
-impl Restore {
-    fn skip(&mut self, why: &'static str) {
-        *self.done.skipped.entry(why).or_default() += 1;
-    }
+/// The operations that restore one key.
+struct Repair {
+    key: String,
+    /// What the key held when they were planned.
+    now: Option<Cell>,
+    ops: Vec<Operation>,
+}
 
-    async fn put(&mut self, was: Cell, now: Option<Cell>) -> Result<(), Failure> {
-        self.waiting.push((was, now));
-        if self.waiting.len() < IN_FLIGHT { Ok(()) } else { self.flush().await }
+impl Restore {
+    async fn put(&mut self, repair: Repair) -> Result<(), Failure> {
+        self.weight = repair.ops.iter().fold(self.weight, |sum, op| sum + Weight::of(&op.op));
+        self.waiting.push(repair);
+        if self.waiting.len() < IN_FLIGHT && self.weight.fits_batch() { Ok(()) } else { self.flush().await }
     }
 
     /// Saves the values that will be overwritten, and then writes.
     async fn flush(&mut self) -> Result<(), Failure> {
         let waiting = std::mem::take(&mut self.waiting);
-        let overwritten: Vec<Cell> = waiting.iter().filter_map(|(_, now)| now.clone()).collect();
+        self.weight = Weight::default();
+        let overwritten = export::encode(waiting.iter().filter_map(|repair| repair.now.as_ref()));
         if !overwritten.is_empty() {
             // The daemon removes such a file thirty days after its last line.
             let path = self.done.overwritten.get_or_insert_with(|| {
                 let name = format!("replaced-by-restore-{}.jsonl", Zoned::now().strftime("%Y-%m-%d-%H%M%S"));
                 self.data.join(name)
             });
-            save(path, &overwritten).map_err(|error| {
+            append(path, &overwritten).map_err(|error| {
                 Failure::new(Kind::Storage, "the values to overwrite can't be saved, so they stay")
                     .because(format!("{}: {error}", path.display()))
             })?;
         }
-        let written = try_join_all(waiting.into_iter().map(|(was, now)| self.write(was, now))).await;
-        for hindrance in written.map_err(|failure| self.ended_early(failure))? {
-            match hindrance {
-                None => self.done.restored += 1,
-                Some(why) => self.skip(why),
+        let written = try_join_all(waiting.iter().map(|repair| self.write(repair))).await;
+        for (repair, is_written) in waiting.iter().zip(written.map_err(|failure| self.ended_early(failure))?)
+        {
+            match is_written {
+                true => self.done.restored += 1,
+                false => self.done.omitted.skip(&repair.key, Reason::Changed),
             }
         }
         Ok(())
     }
 
-    /// Writes a key as it was, if it still is as it was read. Returns why it isn't written.
-    async fn write(&self, was: Cell, now: Option<Cell>) -> Result<Option<&'static str>, Failure> {
-        let is_register = |cell: &Cell| cell.content.kind() == CellKind::Register;
-        let (mut ops, condition) = (
-            Vec::new(),
-            match &now {
-                None => Some(Condition::Absent),
-                Some(now) => now.version.map(Condition::Version),
+    /// Writes a key as it was. Returns false if another client has changed it since it was read.
+    async fn write(&self, Repair { key, now, ops }: &Repair) -> Result<bool, Failure> {
+        let version = now.as_ref().and_then(|now| now.version);
+        let mut ops = ops.clone();
+        match ops.first_mut().filter(|first| first.field.is_empty()) {
+            Some(first) => first.condition = Some(version.map_or(Condition::Absent, Condition::Version)),
+            // A condition on a field doesn't cover its map, so the map is read again.
+            None => match self.client.cell(key, &CellQuery::default()).await {
+                Ok(cell) if cell.version == version => {}
+                Err(failure) if failure.kind != Kind::NoSuchKey => return Err(failure),
+                Err(_) if version.is_none() => {}
+                _ => return Ok(false),
             },
-        );
-        // A register replaces a register. Everything else is deleted first, in the same write.
-        if let Some(now) = now.filter(|now| !is_register(now) || !is_register(&was)) {
-            let deletes = |kind| WriteOp::Del { key: was.key.clone(), kind: Some(kind) }.into();
-            ops.extend(kinds_of(&now.content).into_iter().map(deletes));
         }
-        let ttl_ms = was.expires_unix_ms.map(|at| at.saturating_sub(now_unix_ms()).max(1));
-        let deletions = ops.len();
-        ops_of(&was.key, &was.field, was.content, &mut ops)?;
-        ops[deletions..].iter_mut().for_each(|op| op.ttl_ms = ttl_ms);
-        let Some(first) = ops.first_mut() else { return Ok(None) };
-        first.condition = condition;
-        match self.client.write(&self.wait.request(ops)).await {
-            Ok(reply) => self.wait.judged(&reply).map(|()| None),
-            Err(failure) => match failure.kind {
-                Kind::ConditionFailed | Kind::WrongKind | Kind::NoSuchKey | Kind::Conflict => {
-                    Ok(Some("changed meanwhile"))
+        for batch in batches(ops) {
+            match self.client.write(&self.wait.request(batch)).await {
+                Ok(reply) => self.wait.judged(&reply)?,
+                Err(failure) => {
+                    use Kind::{ConditionFailed, Conflict, NoSuchElement, NoSuchKey, WrongKind};
+                    let is_changed = matches!(
+                        failure.kind,
+                        ConditionFailed | WrongKind | NoSuchKey | NoSuchElement | Conflict
+                    );
+                    return if is_changed { Ok(false) } else { Err(failure) };
                 }
-                Kind::TooLarge => Ok(Some("too large for one write")),
-                _ => Err(failure),
-            },
+            }
         }
+        Ok(true)
     }
 
     fn ended_early(&self, failure: Failure) -> Failure {
@@ -210,9 +204,25 @@ impl Restore {
     }
 }
 
-fn save(path: &Path, cells: &[Cell]) -> std::io::Result<()> {
+/// The operations in requests that a daemon accepts.
+fn batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
+    let (mut batches, mut weight) = (Vec::<Vec<Operation>>::new(), Weight::default());
+    for op in ops {
+        weight = weight + Weight::of(&op.op);
+        match batches.last_mut().filter(|_| weight.fits_batch()) {
+            Some(batch) => batch.push(op),
+            None => {
+                weight = Weight::of(&op.op);
+                batches.push(vec![op]);
+            }
+        }
+    }
+    batches
+}
+
+fn append(path: &Path, lines: &str) -> std::io::Result<()> {
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
-    file.write_all(export::lines(cells).as_bytes())?;
+    file.write_all(lines.as_bytes())?;
     file.sync_all()
 }
 
@@ -224,9 +234,7 @@ impl Restored {
         if self.unchanged > 0 {
             summary += &format!(" · {} unchanged", text::thousands(self.unchanged));
         }
-        for (why, keys) in &self.skipped {
-            summary += &format!(" · {} skipped: {why}", text::thousands(*keys));
-        }
+        summary += &self.omitted.summary();
         match &self.overwritten {
             None => summary,
             Some(path) => {

@@ -28,11 +28,11 @@ async fn an_export_is_a_line_a_key_page_by_page() {
         }
         path => panic!("{path}"),
     });
-    let version = r#""version":"9c1fa07e000000000000000000000000"}"#;
+    let version = r#""version":"9c1fa07e000000000000000000000000""#;
     let head = r#"{"schema":"chinwag.cell/1","key":"#;
     let siblings = r#"[{"value":"x","origin":"alpha","at_unix_ms":1,"dot":"d"},{"value":"y","origin":"alpha","at_unix_ms":1,"dot":"d"}]"#;
     let out = format!(
-        "{head}\"a/1\",\"kind\":\"register\",\"value\":\"\\u009bx\\u202e\",{version}\n{head}\"a/2\",\"kind\":\"register\",\"value\":\"x\",\"siblings\":{siblings},{version}\n"
+        "{head}\"a/1\",\"kind\":\"register\",\"value\":\"\\u009bx\\u202e\",{version},\"checksum\":\"02069f28\"}}\n{head}\"a/2\",\"kind\":\"register\",\"value\":\"x\",\"siblings\":{siblings},{version},\"lines\":2,\"checksum\":\"41b15b0e\"}}\n"
     );
     assert_eq!(world.chinwag(&["export", "a"]).await, ran(0, &out, "2 keys exported\n"));
     assert_eq!(world.chinwag(&["export", "a", "--json"]).await, ran(0, &out, ""));
@@ -119,7 +119,7 @@ async fn what_exists_fails_or_is_skipped_or_overwritten() {
     assert_eq!((told, asked.len()), (ran(6, "", error), 1));
 
     let (told, asked) = import(held, &lines(), "skip").await;
-    assert_eq!(told, ran(0, "2 keys imported · 2 skipped · on 2 of 3 members after 94 ms\n", ""));
+    assert_eq!(told, ran(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
     let rest = FRESH.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},"#, "");
     assert_eq!(asked, [FRESH, &rest]);
 
@@ -143,7 +143,8 @@ async fn a_set_that_is_skipped_is_skipped_to_its_end() {
     let elements = (0..600).map(|n| Bytes::from(format!("{n}").as_str())).collect();
     let lines = [cell("a", value("1")), cell("s", Content::Set { elements }), cell("t", value("2"))];
     let told = world.chinwag(&["import", &file(&world, &lines), "--existing", "skip", "--json"]).await;
-    let done = r#"{"schema":"chinwag.import/1","imported":2,"overwritten":0,"skipped":1}"#;
+    let done =
+        r#"{"schema":"chinwag.import/1","imported":2,"overwritten":0,"kept":1,"expired":0,"skipped":{}}"#;
     assert_eq!(told, ran(0, &format!("{done}\n"), ""));
     let last = writes(&world).pop().unwrap();
     assert_eq!(last, r#"{"ops":[{"op":"set","key":"t","value":"2","if":"absent"}]}"#);
@@ -182,7 +183,7 @@ async fn a_map_is_written_field_by_field_unless_one_is_there() {
     assert!(told.exit == "6" && told.err.starts_with("error: line 1: user exists already\n"), "{told:?}");
     assert!(asked.is_empty());
     let (told, asked) = import(held, &lines, "skip").await;
-    assert_eq!((told.out.as_str(), asked.len()), ("0 keys imported · 1 skipped\n", 0));
+    assert_eq!((told.out.as_str(), asked.len()), ("0 keys imported · 1 kept\n", 0));
     let (told, asked) = import(held, &lines, "overwrite").await;
     assert!(told.out.starts_with("1 key imported (1 overwritten)"), "{told:?}");
     let version = r#"{"version":"9c1fa07e000000000000000000000000"}"#;
@@ -198,8 +199,29 @@ async fn what_has_gone_by_itself_meanwhile_is_not_written() {
     let year_10000 = 253_402_300_800_000;
     let lines = [lent("gone", Some(1_000)), here, lent("stays", None), lent("lent", Some(year_10000))];
     let told = world.chinwag(&["import", &file(&world, &lines)]).await;
-    assert_eq!(told, ran(0, "2 keys imported · 2 skipped · on 2 of 3 members after 94 ms\n", ""));
+    let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
+    assert_eq!(told, ran(1, summary, "skipped values that were bound to a running daemon: here\n"));
     let request = WriteRequest::from_json(writes(&world)[0].as_bytes()).unwrap();
     let terms: Vec<(&str, bool)> = request.ops.iter().map(|op| (op.op.key(), op.ttl_ms.is_some())).collect();
     assert_eq!(terms, [("stays", false), ("lent", true)]);
+}
+
+#[tokio::test]
+async fn an_export_that_is_cut_or_empty_is_refused_before_anything_is_written() {
+    let world = holds(&[]);
+    let cells: Vec<Cell> = (0..600).map(|n| cell(&format!("k{n}"), value("v"))).collect();
+    let path = file(&world, &[]);
+    assert_eq!(world.chinwag(&["import", &path]).await, ran(1, "", "error: the input has no keys\n"));
+
+    std::fs::write(&path, export::encode(&cells).split_inclusive('\n').take(599).collect::<String>())
+        .unwrap();
+    let told = world.chinwag(&["import", &path]).await;
+    assert!(told.exit == "1" && told.err.starts_with("error: the file is incomplete\n"), "{told:?}");
+    assert_eq!(writes(&world), [""; 0]);
+    let told = world.chinwag(&["import", &path, "--partial"]).await;
+    assert!(told.exit == "0" && told.out.starts_with("599 keys imported"), "{told:?}");
+
+    std::fs::write(&path, export::encode(&cells).replace("k7\"", "k8\"")).unwrap();
+    let told = world.chinwag(&["import", &path, "--partial"]).await;
+    assert!(told.exit == "1" && told.err.starts_with("error: line 8: the file is damaged\n"), "{told:?}");
 }

@@ -2,7 +2,6 @@
 
 use super::world::*;
 use crate::{Dot, Extent, Hlc, Op, Part, Promise, Read, Replaced, Replica, Row, Run, Slice, Term};
-use chinwag_base::WallTime;
 
 /// A replica that has received these writes, each by a replica of its own.
 fn replica(ops: &[Op]) -> Replica {
@@ -98,8 +97,8 @@ fn a_saved_value_has_the_end_of_its_own_lease() {
     let mut replica = replica(&[lend(Term::Ms(5_000), set("k", "v"))]);
     let replaced = lost(&mut replica, |_| Vec::new());
     assert_eq!(
-        replaced[0].expires.map(WallTime::unix_ms),
-        Some(NOON.unix_ms() + 5_001),
+        replaced[0].expiries[0].lease,
+        crate::Lease::Until { unix_ms: NOON.unix_ms() + 5_001 },
         "written after a millisecond"
     );
 }

@@ -3,6 +3,7 @@
 use crate::driver::Live;
 use crate::home::Home;
 use crate::records::{self, ExaminedRecords};
+use crate::snapshots;
 use crate::storage::{self, Examined};
 use chinwag_api::{Check, CheckedRecords, CheckedStore, Failure, Finding, Verdict};
 use std::path::Path;
@@ -55,6 +56,7 @@ fn report(name: Option<String>, dir: &Path, examined: Examined, kept: Option<Kep
     findings.extend(unrepaired(&examined));
     findings.push(live);
     findings.extend(kept.as_ref().map(of_records));
+    findings.extend(damaged_snapshots(dir));
     let records = kept.and_then(Result::ok).map(|examined| examined.counts);
     Check::new(name, dir.to_owned(), Some(examined.counts), records, findings)
 }
@@ -86,6 +88,23 @@ fn of_records(kept: &Kept) -> Finding {
             )
         }
     }
+}
+
+fn damaged_snapshots(dir: &Path) -> Option<Finding> {
+    let damaged: Vec<String> = match snapshots::list(dir) {
+        Err(error) => vec![error.to_string()],
+        Ok(all) => {
+            let errors = all.iter().filter_map(|one| Some((one.path.display(), one.verify().err()?)));
+            // The daemon may remove an old snapshot meanwhile.
+            let errors = errors.filter(|(_, error)| error.kind() != std::io::ErrorKind::NotFound);
+            errors.map(|(path, error)| format!("{path}: {error}")).collect()
+        }
+    };
+    (!damaged.is_empty()).then(|| {
+        let message =
+            format!("{} can't be restored: {}", n(damaged.len() as u64, "snapshot"), some(&damaged, 0));
+        Finding::bad("snapshots", message, "chinwag snapshots --take, and move the damaged files elsewhere")
+    })
 }
 
 /// The first few, and how many more there are.

@@ -22,7 +22,7 @@ mod write;
 
 pub(crate) use dht::ask_owners;
 pub(crate) use overlay::make_invite;
-pub(crate) use read::{content, page};
+pub(crate) use read::{cell_of, content, page};
 pub(crate) use room::Room;
 pub(crate) use write::{commit, write_failure};
 

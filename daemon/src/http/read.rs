@@ -16,14 +16,14 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::{
-    Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Coming, Content, Count, Counts, DhtStatus, Failure,
-    Gossip, Health, InStep, KeyRow, Keys, KeysQuery, Kind, Overlay, Pattern, Phi, Problem, Sibling, Status,
-    Token, Version, paths,
+    Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Coming, Content, Count, Counts, DhtStatus, Expiry,
+    Failure, Gossip, Health, InStep, KeyRow, Keys, KeysQuery, Kind, Overlay, Pattern, Phi, Problem, Sibling,
+    Status, Token, Version, paths,
 };
 use chinwag_base::key::{KeyError, printable};
 use chinwag_base::limits::{AWAITED_DOTS_MAX, BATCH_OPS_MAX, LOOK_VALUES_MAX, STAGED_ENTRIES_MAX, WAITS_MAX};
 use chinwag_base::{Key, Moment, NodeId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId};
-use chinwag_crdt::{Dot, Read};
+use chinwag_crdt::{Dot, Lease, Read};
 use chinwag_gossip::PeerView;
 use chinwag_membership::State as Standing;
 use chinwag_node::{Input, Node, Reply as Answer};
@@ -242,15 +242,22 @@ fn no_such_key(key: &Key, keys: &[Key], is_by_hand: bool) -> Failure {
 /// What is told of a key, or a field, under which this has been read.
 pub(super) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, observer: &Observer) -> Cell {
     let replica = node.gossip().replica();
-    let (expires, ephemeral) = replica.leases_of(key);
-    Cell {
-        key: key.root_str().to_owned(),
-        field: key.fields().map(str::to_owned).collect(),
-        content: content(read, siblings, &|dot| observer.name(&dot.replica.node)),
-        version: replica.version(key),
-        expires_unix_ms: expires.map(|wall| wall.unix_ms()),
-        ephemeral,
-    }
+    let content = content(read, siblings, &|dot| observer.name(&dot.replica.node));
+    Cell { version: replica.version(key), ..cell_of(key, content, &replica.expiries(key)) }
+}
+
+/// The content of a key or field as the API shows it, without a version.
+pub(crate) fn cell_of(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry]) -> Cell {
+    let field = |key: &Key| key.fields().map(str::to_owned).collect();
+    let expiry = |expiry: &chinwag_crdt::Expiry| Expiry {
+        field: field(&expiry.key),
+        kind: cell_kind(expiry.kind),
+        element: expiry.element.as_ref().map(Bytes::from),
+        expires_unix_ms: if let Lease::Until { unix_ms } = expiry.lease { Some(unix_ms) } else { None },
+        ephemeral: expiry.lease == Lease::Life,
+    };
+    Cell { field: field(key), ..Cell::new(key.root_str(), content) }
+        .expiring(expiries.iter().map(expiry).collect())
 }
 
 /// Waits until these writes are visible here.

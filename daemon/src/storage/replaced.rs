@@ -5,9 +5,8 @@
 //! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
 
 use crate::home::open_private;
-use crate::http::content;
-use chinwag_api::Cell;
-use chinwag_api::schema::to_json;
+use crate::http::{cell_of, content};
+use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_crdt::Replaced;
@@ -88,8 +87,8 @@ fn append(
     let mut lines = BufWriter::new(&mut *file);
     let mut bytes = 0;
     for replaced in replaced {
-        let mut line = to_json(&cell(replaced));
-        line.push('\n');
+        // Each line is an export of its own, so the file is valid wherever a crash ends it.
+        let line = export::encode([&cell(replaced)]);
         if replaced.is_overwritten && bytes + line.len() as u64 > for_overwritten {
             continue;
         }
@@ -105,12 +104,8 @@ fn append(
     Ok(true)
 }
 
-fn cell(Replaced { key, was, expires, .. }: &Replaced) -> Cell {
-    Cell {
-        field: key.fields().map(str::to_owned).collect(),
-        expires_unix_ms: expires.map(WallTime::unix_ms),
-        ..Cell::new(key.root_str(), content(was, false, &|dot| dot.replica.node.short()))
-    }
+fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
+    cell_of(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
 }
 
 /// Where the last whole line ends. A crash may have left a part of one, which nothing relies on.
@@ -155,13 +150,18 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
 mod tests {
     use super::*;
     use chinwag_api::{Content, from_json};
-    use chinwag_crdt::Read;
+    use chinwag_crdt::{Expiry, Kind, Lease, Read};
 
     const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
     const DAY_MS: u64 = 24 * 3_600_000;
 
     fn counter(key: &str, sum: i128) -> Replaced {
-        Replaced { key: key.parse().unwrap(), was: Read::Counter(sum), expires: None, is_overwritten: false }
+        Replaced {
+            key: key.parse().unwrap(),
+            was: Read::Counter(sum),
+            expiries: Vec::new(),
+            is_overwritten: false,
+        }
     }
 
     fn saved(dir: &Path) -> Vec<(String, Cell)> {
@@ -181,10 +181,11 @@ mod tests {
         let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
         let value = Read::Register { value: text("v"), siblings: Vec::new() };
         let key = "k".parse::<chinwag_base::Key>().unwrap().field("f").unwrap();
-        let expires = Some(NOON.plus_ms(5));
+        let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5 };
+        let expiries = vec![Expiry { key: key.clone(), kind: Kind::Register, element: None, lease }];
         save(
             dir.path(),
-            &[Replaced { key, was: value, expires, is_overwritten: true }, counter("n", 7)],
+            &[Replaced { key, was: value, expiries, is_overwritten: true }, counter("n", 7)],
             NOON,
         )
         .unwrap();

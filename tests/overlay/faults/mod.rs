@@ -19,7 +19,7 @@ mod cuts;
 mod disks;
 mod kills;
 pub(crate) mod log;
-mod luck;
+pub(crate) mod luck;
 mod many_kills;
 #[cfg(target_os = "linux")]
 pub(crate) mod net;

@@ -4,9 +4,11 @@
 //! without them, and they are compared and brought in as ordinary writes. A key that has another value in the overlay stays in
 //! the file: to replace what all members hold is a decision of its own.
 
+use crate::commands::backup::Reason;
 use crate::commands::import::{Existing, Import};
 use crate::commands::{Context, export};
 use crate::{End, text};
+use chinwag_api::export::encode;
 use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Failure, Kind, Status};
 use chinwag_base::OverlayName;
 use serde::Serialize;
@@ -86,7 +88,7 @@ impl OwnKeys {
                 Ok(theirs) if theirs.content == mine.content => same += 1,
                 Ok(_) => differ.push(mine.clone()),
                 Err(failure) if failure.kind == Kind::NoSuchKey => {
-                    import.take(number, mine.clone()).await.map_err(saved)?;
+                    import.take(number, mine).await.map_err(saved)?;
                 }
                 Err(failure) => return Err(saved(failure)),
             }
@@ -94,6 +96,13 @@ impl OwnKeys {
         import.flush().await.map_err(saved)?;
         // Another member can write a key between the comparison and the import.
         differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
+        // Ephemeral values have ended with the process life that wrote them.
+        let is_incomplete = |cell: &&Cell| {
+            [Reason::Concurrent, Reason::TooLarge]
+                .iter()
+                .any(|reason| import.omitted().has(&cell.key, *reason))
+        };
+        differ.extend(self.cells.iter().filter(is_incomplete).cloned());
         let brought = import.imported() + same;
         if differ.is_empty() {
             // A file that stays does no harm.
@@ -167,7 +176,7 @@ fn write(file: &Path, cells: &[Cell]) -> Result<(), Failure> {
     let write = || -> std::io::Result<()> {
         let beside = file.with_extension("new");
         let mut new = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-        new.write_all(export::lines(cells).as_bytes())?;
+        new.write_all(encode(cells).as_bytes())?;
         new.sync_all()?;
         fs::rename(&beside, file)
     };
@@ -207,6 +216,6 @@ mod tests {
         let own = OwnKeys { file: file.clone(), cells: cells.clone(), is_merged: true };
         let settled = own.settle(&Client::new(fake.socket()), true).await.unwrap();
         assert_eq!((settled.brought, settled.left_behind), (0, vec!["lunch".to_owned()]));
-        assert_eq!(fs::read_to_string(&file).unwrap(), export::lines(&cells));
+        assert_eq!(fs::read_to_string(&file).unwrap(), encode(&cells));
     }
 }

@@ -1,0 +1,50 @@
+//! Reads a file in the format of [`chinwag_api::export`].
+
+use crate::input::{Lines, at_line};
+use crate::output::Output;
+use chinwag_api::export::{Damage, Verifier};
+use chinwag_api::{Cell, Failure, Kind, from_json};
+use chinwag_base::limits::CELL_JSON_BYTES_MAX;
+use std::path::Path;
+
+/// Whether lines of an export may be missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Completeness {
+    Whole,
+    Partial,
+}
+
+/// The wanted cells of a file or of standard input, each with the number of its line.
+///
+/// They are held in memory, so that a damaged file is refused before its first key is written, also if it is a pipe.
+///
+/// # Errors
+/// `check_failed` if the file has changed since it was written; `bad_request` if it can't be read or parsed.
+pub(crate) fn read(
+    file: Option<&Path>,
+    completeness: Completeness,
+    is_wanted: impl Fn(&Cell) -> bool,
+    out: &mut Output,
+) -> Result<Vec<(u64, Cell)>, Failure> {
+    let judge = |damage: Damage, line| match damage {
+        Damage::Checksum => Err(at_line(line, refused("the file is damaged", damage))),
+        _ if completeness == Completeness::Partial => Ok(()),
+        _ => Err(refused("the file is incomplete", damage)),
+    };
+    let mut lines = Lines::open(file, CELL_JSON_BYTES_MAX, out)?;
+    let (mut verifier, mut cells) = (Verifier::default(), Vec::new());
+    while let Some(line) = lines.next()? {
+        verifier.line(&line.bytes).map(drop).or_else(|damage| judge(damage, line.number))?;
+        let cell =
+            from_json(&line.bytes).map_err(|why| line.unparsed("this is no line of an export", why))?;
+        if is_wanted(&cell) {
+            cells.push((line.number, cell));
+        }
+    }
+    verifier.finish().or_else(|damage| judge(damage, 0))?;
+    Ok(cells)
+}
+
+fn refused(message: &str, damage: Damage) -> Failure {
+    Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing is written")
+}

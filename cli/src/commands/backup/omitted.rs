@@ -1,0 +1,84 @@
+//! The values of a file that were not written, and how a command reports them.
+
+use crate::output::Output;
+use crate::text;
+use chinwag_api::Exit;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Why a value is skipped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reason {
+    /// It was bound to a process.
+    Ephemeral,
+    /// It is one of several concurrent values or types, and one daemon can write only one.
+    Concurrent,
+    /// Several daemons together exceeded a limit of a counter, a set or a map.
+    TooLarge,
+    /// Another client wrote the key during the restore.
+    Changed,
+}
+
+impl Reason {
+    const fn text(self) -> &'static str {
+        match self {
+            Reason::Ephemeral => "values that were bound to a running daemon",
+            Reason::Concurrent => "all but the first of concurrent values or types",
+            Reason::TooLarge => "values beyond what one daemon can write to a key",
+            Reason::Changed => "keys that another client has changed meanwhile",
+        }
+    }
+}
+
+/// The values that were not written.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Omitted {
+    /// Number of values whose ttl has passed. They would be gone anyway, so they don't count as skipped.
+    expired: u64,
+    /// The keys that were skipped entirely or in part, by reason.
+    skipped: BTreeMap<Reason, BTreeSet<String>>,
+}
+
+impl Omitted {
+    pub(crate) fn expire(&mut self) {
+        self.expired += 1;
+    }
+
+    pub(crate) fn skip(&mut self, key: &str, reason: Reason) {
+        self.skipped.entry(reason).or_default().insert(key.to_owned());
+    }
+
+    pub(crate) fn append(&mut self, other: Omitted) {
+        self.expired += other.expired;
+        for (reason, keys) in other.skipped {
+            self.skipped.entry(reason).or_default().extend(keys);
+        }
+    }
+
+    /// Whether values of this key were skipped for this reason.
+    pub(crate) fn has(&self, key: &str, reason: Reason) -> bool {
+        self.skipped.get(&reason).is_some_and(|keys| keys.contains(key))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Omitted::default()
+    }
+
+    /// The end of a summary line: ` · 2 values expired · 1 key incomplete`.
+    pub(crate) fn summary(&self) -> String {
+        let incomplete = self.skipped.values().flatten().collect::<BTreeSet<_>>().len() as u64;
+        let counts = [(self.expired, "value", "expired"), (incomplete, "key", "incomplete")];
+        let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
+        counts.map(|(count, noun, state)| format!(" · {} {state}", text::count(count, noun))).collect()
+    }
+
+    /// Names the skipped keys on standard error. Returns the exit code, which is 1 if there are any.
+    pub(crate) fn report(&self, out: &mut Output) -> std::io::Result<Exit> {
+        for (reason, keys) in &self.skipped {
+            let keys: Vec<String> = keys.iter().cloned().collect();
+            out.say(&format!("skipped {}: {}", reason.text(), text::names(&keys)))?;
+        }
+        Ok(if self.skipped.is_empty() { Exit::Yes } else { Exit::No })
+    }
+}

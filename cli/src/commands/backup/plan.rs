@@ -1,0 +1,338 @@
+//! The operations that give a key the content that a line of an export has.
+//!
+//! Both the wanted and the present content are flattened into single values: a register's value, a counter's sum, one element of
+//! a set, a flag. Each has its own expiry. Values that are equal on both sides are left alone, the other present ones are
+//! removed, and the other wanted ones are written. So a plan that was interrupted can be made again, and continues.
+
+use super::{Omitted, Reason};
+use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
+use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX};
+use std::collections::BTreeMap;
+use std::ops::Add;
+
+/// How to bring one key back.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// The operations, in order. Each fits a batch.
+    pub(crate) ops: Vec<Operation>,
+    /// The wanted values that they don't write.
+    pub(crate) omitted: Omitted,
+}
+
+/// A key or field with one of its types. A field sorts directly before the fields beneath it.
+type Place = (Vec<String>, CellKind);
+/// The values at each place: a set has one for each element, other types have one under `None`.
+type Values = BTreeMap<Place, BTreeMap<Option<Bytes>, (Value, Term)>>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Value {
+    /// The value that readers see, and the concurrent ones.
+    Register(Bytes, Vec<Bytes>),
+    Counter(i128),
+    Element(Bytes),
+    Flag,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Term {
+    Lasting,
+    Until { unix_ms: u64 },
+    Ephemeral,
+}
+
+impl Plan {
+    /// The plan for a key that holds `present`, at this wall-clock time.
+    pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
+        let key = &wanted.key;
+        let (wanted, present) = (values(wanted), present.map(values).unwrap_or_default());
+        let mut omitted = Omitted::default();
+        let (outcome, written) = choose(key, &wanted, &present, now_unix_ms, &mut omitted);
+        // A key whose values have all expired or are skipped stays as it is.
+        if outcome.is_empty() {
+            return Plan { ops: Vec::new(), omitted };
+        }
+        let mut plan = Plan { ops: Vec::new(), omitted };
+        plan.remove(key, &wanted, &present, &outcome, &written);
+        for ((field, _), values) in written {
+            for (value, term) in values.into_values() {
+                let ttl_ms = match term {
+                    Term::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
+                    Term::Lasting | Term::Ephemeral => None,
+                };
+                writes(key, value).into_iter().for_each(|op| plan.push(op, &field, ttl_ms));
+            }
+        }
+        plan
+    }
+
+    /// Removes the present values that aren't wanted, or are in the way.
+    fn remove(&mut self, key: &str, wanted: &Values, present: &Values, outcome: &Sizes, written: &Values) {
+        let key = || key.to_owned();
+        for (place @ (field, kind), values) in present {
+            let stays = match wanted.get(place) {
+                None => false,
+                // An increment adds to the sum, while other writes replace.
+                Some(_) if *kind == CellKind::Counter && written.contains_key(place) => false,
+                Some(_) => outcome.contains_key(place) || !conflicts(place, outcome),
+            };
+            if !stays {
+                self.push(WriteOp::Del { key: key(), kind: Some(*kind) }, field, None);
+                continue;
+            }
+            let is_wanted = |element| wanted.get(place).is_some_and(|wanted| wanted.contains_key(element));
+            for element in values.keys().filter(|element| !is_wanted(element)).flatten() {
+                self.push(WriteOp::Rm { key: key(), elements: vec![element.clone()] }, field, None);
+            }
+        }
+    }
+
+    /// Appends an operation. Its elements join those of the previous one if both still fit a batch.
+    fn push(&mut self, op: WriteOp, field: &[String], ttl_ms: Option<u64>) {
+        let last = self.ops.last_mut().filter(|last| last.field == field && last.ttl_ms == ttl_ms);
+        let last = last.filter(|last| (Weight::of(&last.op) + Weight::of(&op)).fits_batch());
+        match (last.map(|last| &mut last.op), op) {
+            (Some(WriteOp::Add { elements, .. }), WriteOp::Add { elements: more, .. })
+            | (Some(WriteOp::Rm { elements, .. }), WriteOp::Rm { elements: more, .. }) => {
+                elements.extend(more)
+            }
+            (_, op) => self.ops.push(Operation { field: field.to_vec(), ttl_ms, ..op.into() }),
+        }
+    }
+}
+
+/// The number of values at each place.
+type Sizes = BTreeMap<Place, usize>;
+
+/// Decides about each wanted value. Returns how many each place will have, and those that have to be written.
+fn choose(
+    key: &str,
+    wanted: &Values,
+    present: &Values,
+    now_unix_ms: u64,
+    omitted: &mut Omitted,
+) -> (Sizes, Values) {
+    let (mut outcome, mut missing) = (Sizes::new(), Vec::new());
+    for (place, values) in wanted {
+        for (element, value) in values {
+            if present.get(place).and_then(|present| present.get(element)) == Some(value) {
+                *outcome.entry(place.clone()).or_default() += 1;
+            } else {
+                missing.push((place, element, value));
+            }
+        }
+    }
+    let mut written = Values::new();
+    for (place, element, (value, term)) in missing {
+        let is_too_large = match (value, outcome.get(place)) {
+            // One daemon adds less than 2^64 to a counter between two resets.
+            (Value::Counter(sum), _) if sum.unsigned_abs() > u64::MAX.into() => true,
+            (_, Some(elements)) => *elements >= SET_ELEMENTS_MAX,
+            (_, None) => outcome.len() >= MAP_FIELDS_MAX,
+        };
+        match term {
+            Term::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
+            Term::Ephemeral => omitted.skip(key, Reason::Ephemeral),
+            _ if conflicts(place, &outcome) => omitted.skip(key, Reason::Concurrent),
+            _ if is_too_large => omitted.skip(key, Reason::TooLarge),
+            _ => {
+                if matches!(value, Value::Register(_, concurrent) if !concurrent.is_empty()) {
+                    omitted.skip(key, Reason::Concurrent);
+                }
+                *outcome.entry(place.clone()).or_default() += 1;
+                written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *term));
+            }
+        }
+    }
+    (outcome, written)
+}
+
+/// Whether another type is at this place, above it or beneath it. A daemon refuses to write there.
+fn conflicts(place @ (field, _): &Place, others: &Sizes) -> bool {
+    let from =
+        |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
+    let is_taken = |field: &[String]| from(field).next().is_some_and(|(other, _)| other == field);
+    (0..field.len()).any(|depth| is_taken(&field[..depth]))
+        || from(field).take_while(|(other, _)| other.starts_with(field)).any(|other| other != place)
+}
+
+fn writes(key: &str, value: Value) -> Vec<WriteOp> {
+    let key = key.to_owned();
+    match value {
+        Value::Register(value, _) => vec![WriteOp::Set { key, value }],
+        Value::Element(element) => vec![WriteOp::Add { key, elements: vec![element] }],
+        Value::Flag => vec![WriteOp::Enable { key }],
+        Value::Counter(mut rest) => {
+            let mut ops = Vec::new();
+            while rest != 0 || ops.is_empty() {
+                let by = i64::try_from(rest).unwrap_or(if rest < 0 { i64::MIN } else { i64::MAX });
+                rest -= i128::from(by);
+                ops.push(WriteOp::Incr { key: key.clone(), by });
+            }
+            ops
+        }
+    }
+}
+
+/// The values of a cell. An empty set and a flag that is off have none.
+fn values(cell: &Cell) -> Values {
+    let term = |expires_unix_ms, is_ephemeral| match expires_unix_ms {
+        _ if is_ephemeral => Term::Ephemeral,
+        Some(unix_ms) => Term::Until { unix_ms },
+        None => Term::Lasting,
+    };
+    let mut values = Values::new();
+    let of_all =
+        if cell.expiries.is_empty() { term(cell.expires_unix_ms, cell.ephemeral) } else { Term::Lasting };
+    flatten(&cell.content, &cell.field, of_all, &mut values);
+    for expiry in &cell.expiries {
+        let at_place = values.get_mut(&(expiry.field.clone(), expiry.kind));
+        if let Some((_, its_term)) = at_place.and_then(|values| values.get_mut(&expiry.element)) {
+            *its_term = term(expiry.expires_unix_ms, expiry.ephemeral);
+        }
+    }
+    values
+}
+
+fn flatten(content: &Content, field: &[String], term: Term, values: &mut Values) {
+    let mut insert = |element, value, term| {
+        values.entry((field.to_vec(), content.kind())).or_default().insert(element, (value, term));
+    };
+    match content {
+        Content::Register { value, siblings } => {
+            let concurrent = siblings.iter().map(|sibling| &sibling.value).filter(|other| *other != value);
+            insert(None, Value::Register(value.clone(), concurrent.cloned().collect()), term);
+        }
+        Content::Counter { count } => insert(None, Value::Counter(count.0), Term::Lasting),
+        Content::Set { elements } => {
+            elements
+                .iter()
+                .for_each(|element| insert(Some(element.clone()), Value::Element(element.clone()), term));
+        }
+        Content::Flag { on: true } => insert(None, Value::Flag, term),
+        Content::Flag { on: false } => {}
+        Content::Map { fields } => {
+            for (name, content) in fields {
+                flatten(content, &[field, std::slice::from_ref(name)].concat(), term, values);
+            }
+        }
+        Content::Conflict { contents } => {
+            contents.iter().for_each(|content| flatten(content, field, term, values))
+        }
+    }
+}
+
+/// The room that operations take in a request, about.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Weight {
+    /// Each element of a set counts.
+    writes: usize,
+    bytes: usize,
+}
+
+impl Weight {
+    /// Writes in one batch. A request takes four times as many, which leaves room for the deletions of existing values.
+    pub(crate) const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
+    /// Bytes of keys and values in one batch: JSON can make them six times as long, which still fits a request.
+    const BATCH_BYTES: usize = 1024 * 1024;
+
+    pub(crate) fn of(op: &WriteOp) -> Self {
+        let (writes, bytes) = match op {
+            WriteOp::Set { value, .. } => (1, value.as_bytes().len()),
+            WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => {
+                (elements.len(), elements.iter().map(|element| element.as_bytes().len()).sum())
+            }
+            _ => (1, 0),
+        };
+        Weight { writes, bytes: op.key().len() + bytes }
+    }
+
+    pub(crate) fn fits_batch(self) -> bool {
+        self.writes <= Self::BATCH_WRITES && self.bytes <= Self::BATCH_BYTES
+    }
+}
+
+impl Add for Weight {
+    type Output = Weight;
+    fn add(self, other: Weight) -> Weight {
+        Weight { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value as Json, json};
+
+    const NOW: u64 = 1_000;
+
+    fn plan(mut wanted: Json, present: Option<Json>) -> (Json, Json) {
+        let cell = |content: &mut Json| -> Cell {
+            content["key"] = "k".into();
+            serde_json::from_value(content.take()).unwrap()
+        };
+        let plan = Plan::new(&cell(&mut wanted), present.map(|mut present| cell(&mut present)).as_ref(), NOW);
+        (json!(plan.ops), json!(plan.omitted))
+    }
+
+    fn hosts(elements: &[&str]) -> Json {
+        json!({"kind": "set", "elements": elements, "ephemeral": true, "expires_unix_ms": NOW, "expiries": [
+            {"kind": "set", "element": "expired", "expires_unix_ms": NOW},
+            {"kind": "set", "element": "timed", "expires_unix_ms": NOW + 7},
+            {"kind": "set", "element": "ephemeral", "ephemeral": true},
+        ]})
+    }
+
+    #[test]
+    fn each_element_keeps_its_own_expiry() {
+        let (ops, omitted) = plan(hosts(&["ephemeral", "expired", "lasting", "timed"]), None);
+        let lasting = json!({"op": "add", "key": "k", "elements": ["lasting"]});
+        assert_eq!(ops, json!([lasting, {"op": "add", "key": "k", "elements": ["timed"], "ttl_ms": 7}]));
+        assert_eq!(omitted, json!({"expired": 1, "skipped": {"ephemeral": ["k"]}}));
+    }
+
+    #[test]
+    fn values_that_are_still_there_are_neither_written_nor_skipped() {
+        let (ops, omitted) = plan(hosts(&["ephemeral", "lasting"]), Some(hosts(&["ephemeral", "new"])));
+        let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
+        assert_eq!(ops, json!([of("rm", "new"), of("add", "lasting")]));
+        assert_eq!(omitted, json!(Omitted::default()));
+    }
+
+    #[test]
+    fn a_key_is_not_deleted_for_a_value_that_has_expired() {
+        let expired = json!({"kind": "flag", "on": true, "expires_unix_ms": NOW});
+        assert_eq!(plan(expired, Some(json!({"kind": "counter", "count": 1}))).0, json!([]));
+    }
+
+    #[test]
+    fn of_concurrent_values_and_types_the_first_is_written_and_the_key_is_named() {
+        let sibling = |value| json!({"value": value, "origin": "ada", "at_unix_ms": 1});
+        let register = json!({"kind": "register", "value": "a", "siblings": [sibling("a"), sibling("b")]});
+        let map = json!({"kind": "map", "fields": {"f": {"kind": "flag", "on": true}}});
+        let contents = json!([{"kind": "register", "value": "a"}, {"kind": "counter", "count": 1}, map]);
+        for wanted in [register, json!({"kind": "conflict", "contents": contents})] {
+            let (ops, omitted) = plan(wanted.clone(), None);
+            assert_eq!(ops, json!([{"op": "set", "key": "k", "value": "a"}]));
+            assert_eq!(omitted["skipped"], json!({"concurrent": ["k"]}));
+            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), json!(Omitted::default())));
+        }
+    }
+
+    #[test]
+    fn content_that_only_several_daemons_can_write_is_written_up_to_the_limit() {
+        let elements: Vec<String> = (0..=SET_ELEMENTS_MAX).map(|n| n.to_string()).collect();
+        let flag = |n: usize| (n.to_string(), json!({"kind": "flag", "on": true}));
+        let fields: serde_json::Map<_, _> = (0..=MAP_FIELDS_MAX).map(flag).collect();
+        for (wanted, writes) in [
+            (json!({"kind": "set", "elements": elements}), SET_ELEMENTS_MAX),
+            (json!({"kind": "map", "fields": fields}), MAP_FIELDS_MAX),
+            (json!({"kind": "counter", "count": "18446744073709551616"}), 0),
+        ] {
+            let (ops, omitted) = plan(wanted, None);
+            let ops: Vec<Operation> = serde_json::from_value(ops).unwrap();
+            assert!(ops.iter().all(|op| Weight::of(&op.op).fits_batch()));
+            assert_eq!(ops.iter().map(|op| Weight::of(&op.op).writes).sum::<usize>(), writes);
+            assert_eq!(omitted["skipped"], json!({"too_large": ["k"]}));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Which of the visible values under a key expire, and when.
+
+use crate::lease::Terms;
+use crate::{Cell, Dot, Kind, Lease, Replica};
+use chinwag_base::{Key, Value};
+use std::collections::BTreeMap;
+
+/// A register's value, a set's element or a flag that has a lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Expiry {
+    /// The key or field that holds it.
+    pub key: Key,
+    /// Register, set or flag.
+    pub kind: Kind,
+    /// The element, if the kind is set.
+    pub element: Option<Value>,
+    /// The lease, with its end by this replica's clock.
+    pub lease: Lease,
+}
+
+impl Replica {
+    /// The visible values with a lease under a key, including those of its fields.
+    ///
+    /// Of a register, only the value that readers see counts. An element or a flag that was written concurrently lasts as long
+    /// as the longest of its writes; a lease with an end counts as longer than one that is bound to a process.
+    pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
+        let terms = self.store().terms();
+        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
+        cells.flat_map(|(key, cell)| of_cell(key, &terms.shown(key, cell), terms)).collect()
+    }
+}
+
+/// The values with a lease in one cell, whose hidden dots have been removed.
+pub(crate) fn of_cell(key: &Key, cell: &Cell, terms: &Terms) -> Vec<Expiry> {
+    let leases: BTreeMap<Dot, Lease> =
+        cell.leases().map(|(dot, lease)| (dot, terms.by_local_clock(dot, lease))).collect();
+    if leases.is_empty() {
+        return Vec::new();
+    }
+    let value = cell.register.winner().map(|winner| ((Kind::Register, None), winner.dot()));
+    let elements = cell.set().into_iter().flat_map(|set| set.iter());
+    let elements = elements.map(|(dot, element)| ((Kind::Set, Some(element)), dot));
+    let flags = cell.flag_dots().map(|dot| ((Kind::Flag, None), dot));
+    let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
+    for (part, dot) in value.into_iter().chain(elements).chain(flags) {
+        let lease = leases.get(&dot).copied();
+        longest.entry(part).and_modify(|other| *other = longer(*other, lease)).or_insert(lease);
+    }
+    let expiry = |((kind, element), lease): ((Kind, Option<&Value>), Option<Lease>)| {
+        Some(Expiry { key: key.clone(), kind, element: element.cloned(), lease: lease? })
+    };
+    longest.into_iter().filter_map(expiry).collect()
+}
+
+/// The longer of two leases. `None` is a write without a lease.
+fn longer(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
+    let end = |lease: &Lease| match lease {
+        Lease::Until { unix_ms } => Some(*unix_ms),
+        Lease::Life => None,
+    };
+    Some(std::cmp::max_by_key(one?, other?, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::world::{World, add, key, value};
+    use crate::{Op, Term};
+
+    #[test]
+    fn an_element_lasts_as_long_as_the_longest_of_its_writes() {
+        let mut world = World::new(2);
+        let lend = |term, element| Op::Lend { term, op: Box::new(add("s", element)) };
+        world.write(0, add("s", "lasting")).unwrap();
+        world.write(0, lend(Term::Life, "ephemeral")).unwrap();
+        world.write(0, lend(Term::Life, "timed")).unwrap();
+        for element in ["lasting", "timed"] {
+            let concurrent = world.write(1, lend(Term::Ms(5_000), element)).unwrap();
+            world.deliver(&concurrent, 0);
+        }
+        let expiries = world.replicas[0].expiries(&key("s"));
+        let [ephemeral, timed] = &expiries[..] else { panic!("{expiries:?}") };
+        assert_eq!((&ephemeral.element, ephemeral.lease), (&Some(value("ephemeral")), Lease::Life));
+        assert_eq!(timed.element, Some(value("timed")));
+        assert!(matches!(timed.lease, Lease::Until { .. }), "{timed:?}");
+    }
+}
