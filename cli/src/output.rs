@@ -5,7 +5,9 @@ use crate::text::{Side, table};
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
 use chinwag_base::key::printable;
+use rustix::event::{PollFd, PollFlags, poll};
 use std::io::{self, IsTerminal as _, Write};
+use std::os::fd::AsFd;
 
 /// When to colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -68,6 +70,8 @@ pub(crate) struct Output {
     color_data: bool,
     color_prose: bool,
     is_terminal: bool,
+    /// Whether `data` is the process's standard output.
+    is_standard: bool,
     json: bool,
     called: Called,
 }
@@ -85,6 +89,7 @@ impl Output {
             color_data: colored(data.is_terminal(), anstream::AutoStream::choice(&data)),
             color_prose: colored(prose.is_terminal(), anstream::AutoStream::choice(&prose)),
             is_terminal: data.is_terminal(),
+            is_standard: true,
             data: Box::new(data),
             prose: Box::new(prose),
             json,
@@ -104,6 +109,7 @@ impl Output {
             color_data: false,
             color_prose: false,
             is_terminal: true,
+            is_standard: false,
             json,
             called: Called::default(),
         }
@@ -122,6 +128,22 @@ impl Output {
     /// Whether standard output is a terminal.
     pub(crate) fn is_terminal(&self) -> bool {
         self.is_terminal
+    }
+
+    /// Completes when the reader of standard output has closed it, as in `chinwag watch | head -1`. Without this, a command
+    /// that streams would notice only at its next write, which may never come.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let (sender, closed) = tokio::sync::oneshot::channel();
+        if self.is_standard {
+            // Without the thread, the next write still ends the command.
+            let _ = std::thread::Builder::new()
+                .spawn(move || wait_for_hangup(io::stdout()).map(|()| sender.send(())));
+        }
+        async {
+            if closed.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     /// Whether `--json` is set.
@@ -211,6 +233,17 @@ impl Output {
             text += &format!("\n  {} {}", self.paint_prose(Tone::Heading, "try:"), tries.join("    or: "));
         }
         self.prose(&text)
+    }
+}
+
+/// Blocks until the other end of a pipe, socket or terminal is closed; for ever for a file.
+fn wait_for_hangup(output: impl AsFd) -> io::Result<()> {
+    // Errors and hang-ups are reported without being requested.
+    let mut polled = [PollFd::new(&output, PollFlags::empty())];
+    rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
+    match polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
+        true => Ok(()),
+        false => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 

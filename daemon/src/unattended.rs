@@ -54,7 +54,7 @@ pub(crate) fn found(home: &Home, name: &OverlayName) -> Result<(), Failure> {
 /// Removes the invite of an earlier process life: its addresses may be out of date.
 ///
 /// # Errors
-/// If the directory does not exist, or the file cannot be removed.
+/// If the directory does not exist, the path is not that of a regular file, or the file cannot be removed.
 pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
     let refused = |why: String| {
         Failure::new(Kind::Permission, format!("cannot keep an invite in {}", path.display())).because(why)
@@ -63,6 +63,10 @@ pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
     if !dir.is_dir() {
         return Err(refused(format!("there is no directory {}", dir.display()))
             .hint(format!("mkdir -m 700 {}", dir.display())));
+    }
+    // A rename replaces the file again and again, which would destroy a link or a device such as /dev/stdout.
+    if fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file()) {
+        return Err(refused("it is not a regular file".into()));
     }
     match fs::remove_file(path) {
         Err(e) if e.kind() != ErrorKind::NotFound => Err(refused(e.to_string())),
@@ -205,6 +209,15 @@ fn usable(text: &str, papers: &Papers) -> Result<Invite, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_is_not_replaced_by_an_invite() {
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("stdout");
+        std::os::unix::fs::symlink("/proc/self/fd/1", &link).unwrap();
+        assert_eq!(clear(&link).unwrap_err().because, ["it is not a regular file"]);
+        assert!(link.is_symlink());
+    }
 
     #[test]
     fn an_overlay_is_founded_once() {

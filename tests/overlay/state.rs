@@ -646,3 +646,23 @@ async fn pages_of_keys_are_full_however_few_keys_match() {
         assert_eq!(query.after, None);
     }
 }
+
+/// As in `chinwag watch | head -1`, on a daemon whose keys don't change any more.
+#[tokio::test]
+async fn a_watch_ends_when_its_reader_does() {
+    use tokio::io::AsyncBufReadExt as _;
+    let ground = Ground::new();
+    let _alpha = ground.start("alpha").await;
+    let mut watch = tokio::process::Command::from(ground.chinwag());
+    let mut watch = watch
+        .args(["watch", "--json"])
+        .stdout(std::process::Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert!(lines.next_line().await.unwrap().unwrap().contains("chinwag.ready/1"));
+    drop(lines);
+    let ended = tokio::time::timeout(crate::harness::PATIENCE, watch.wait()).await;
+    assert!(ended.expect("the watch ends").unwrap().success());
+}

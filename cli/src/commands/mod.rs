@@ -102,6 +102,18 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
     finish(result, &mut context.out)
 }
 
+/// Runs a command that streams, until its output is `closed`.
+async fn while_read(
+    closed: impl Future<Output = ()>,
+    command: impl Future<Output = Result<Exit, End>>,
+) -> Result<Exit, End> {
+    tokio::select! {
+        biased;
+        ended = command => ended,
+        () = closed => Err(End::ReaderGone),
+    }
+}
+
 /// Runs a command that asks a daemon.
 pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, End> {
     match command {
@@ -143,7 +155,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Import(args) => args.run(context).await,
         Command::Snapshots(args) => args.run(context).await,
         Command::Restore(args) => args.run(context).await,
-        Command::Watch(args) => args.run(context).await,
+        Command::Watch(args) => while_read(context.out.closed(), args.run(context)).await,
         Command::Dht(args) => args.run(context).await,
         Command::Completions(args) => args.run(context).await,
         Command::Man(args) => args.run(context).await,

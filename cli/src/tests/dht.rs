@@ -158,3 +158,17 @@ async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
     assert_eq!(world.chinwag(&["dht", "cat", &hash, "--json"]).await.exit, "2");
     assert_eq!(world.chinwag(&["dht", "add", dir.path().to_str().unwrap()]).await.exit, "2");
 }
+
+#[tokio::test]
+async fn a_file_does_not_control_the_terminal() {
+    let cat = async |bytes: &'static [u8], flags: &[&str]| {
+        let world = World::of(move |_| Says::Bytes(bytes.to_vec()));
+        world.chinwag(&[&["dht", "cat", &BlobHash::of(bytes).to_string()], flags].concat()).await
+    };
+    assert_eq!(cat(b"\x1b]0;title\x07\n", &[]).await, ran(0, "\\u{1b}]0;title\\u{7}\n", ""));
+    assert_eq!(cat(b"\x1b[2J", &["--raw"]).await, ran(0, "\x1b[2J", ""));
+    for bytes in [&b"\x9b2J"[..], b"\xc3"] {
+        let told = cat(bytes, &[]).await;
+        assert!(told.exit == "2" && told.out.is_empty() && told.err.contains("not text"), "{told:?}");
+    }
+}

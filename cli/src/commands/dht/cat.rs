@@ -1,3 +1,5 @@
+mod destination;
+
 use crate::commands::Context;
 use crate::commands::progress;
 use crate::output::Output;
@@ -6,6 +8,7 @@ use crate::{End, text};
 use chinwag_api::client::file;
 use chinwag_api::{BlobHash, Client, DhtGot, Exit, Failure, Kind};
 use chinwag_base::key::printable;
+use destination::Destination;
 use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +19,11 @@ use tokio::io::AsyncWrite;
 
 /// Write a file's bytes, by its hash
 ///
-/// Every byte is checked against the hash before it is written. With --output the file appears only when it is whole.
+/// Every byte is checked against the hash before it is written. With --output the file changes only once all bytes
+/// have arrived, and keeps its mode and its links.
+///
+/// A terminal gets text with its control characters escaped; bytes that are no text are refused. A pipe or a file gets the
+/// exact bytes.
 #[derive(Debug, clap::Args)]
 pub(super) struct CatArgs {
     /// The hash that `dht add` printed
@@ -28,6 +35,9 @@ pub(super) struct CatArgs {
     /// Write the bytes of this one blob, even if it is the manifest of a file
     #[arg(long)]
     blob: bool,
+    /// Write the exact bytes on a terminal too
+    #[arg(long, conflicts_with = "output")]
+    raw: bool,
     /// Wait at most this long for one chunk, such as 30s or 5m [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -60,11 +70,19 @@ impl CatArgs {
     }
 
     async fn to_output(&self, client: &Client, out: &mut Output) -> Result<Exit, End> {
-        let mut data = Data { out, gone: false };
-        match self.fetch(client, &mut data, |_, _| {}).await {
-            Err(_) if data.gone => Err(End::ReaderGone),
-            Err(failure) => Err(failure.into()),
-            Ok(_) => Ok(Exit::Yes),
+        let escaper = (out.is_terminal() && !self.raw).then(Escaper::default);
+        let mut data = Data { out, escaper, error: None };
+        let fetched = self.fetch(client, &mut data, |_, _| {}).await;
+        let ends_within_character =
+            fetched.is_ok() && data.escaper.is_some_and(|escaper| !escaper.rest.is_empty());
+        match data.error {
+            Some(io::ErrorKind::BrokenPipe) => Err(End::ReaderGone),
+            error if error == Some(io::ErrorKind::InvalidData) || ends_within_character => {
+                let failure =
+                    Failure::new(Kind::BadRequest, "the file is not text, and the output is a terminal");
+                Err(failure.hint(format!("chinwag dht cat {} -O FILE", self.hash)).into())
+            }
+            _ => Ok(fetched.map(|_| Exit::Yes)?),
         }
     }
 
@@ -75,40 +93,22 @@ impl CatArgs {
         path: &Path,
         bar: &ProgressBar,
     ) -> Result<Option<DhtGot>, Failure> {
-        let failed = |what: &Path, error: io::Error| {
-            let shown = what.to_string_lossy();
-            Failure::new(Kind::Permission, format!("cannot write {}", printable(&shown)))
+        let failed = |error: io::Error| {
+            Failure::new(Kind::Permission, format!("cannot write {}", path.display()))
                 .because(error.to_string())
         };
-        // A device or a pipe is written to directly: a rename would replace it.
-        let is_special = tokio::fs::metadata(path).await.is_ok_and(|about| !about.is_file());
-        let part = if is_special { path.to_owned() } else { beside(path) };
-        let mut file = tokio::fs::File::create(&part).await.map_err(|e| failed(&part, e))?;
+        let destination = Destination::open(path).map_err(failed)?;
+        let mut file = destination.writer().map_err(failed)?;
         let show = |bytes, of| {
             bar.set_length(of);
             bar.set_position(bytes);
         };
-        let fetched = tokio::select! {
-            fetched = self.fetch(client, &mut file, show) => fetched.map(Some),
-            _ = tokio::signal::ctrl_c() => Ok(None),
+        let got = tokio::select! {
+            got = self.fetch(client, &mut file, show) => got?,
+            _ = tokio::signal::ctrl_c() => return Ok(None),
         };
-        if is_special {
-            return fetched;
-        }
-        let done = match fetched {
-            Ok(Some(written)) => match file.sync_all().await {
-                Ok(()) => {
-                    tokio::fs::rename(&part, path).await.map(|()| Some(written)).map_err(|e| failed(path, e))
-                }
-                Err(error) => Err(failed(&part, error)),
-            },
-            other => other,
-        };
-        if !matches!(done, Ok(Some(_))) {
-            // It is incomplete, and the error that is returned matters more than a failure to remove it.
-            let _ = tokio::fs::remove_file(&part).await;
-        }
-        done
+        destination.finish().map_err(failed)?;
+        Ok(Some(got))
     }
 
     async fn fetch(
@@ -121,18 +121,33 @@ impl CatArgs {
     }
 }
 
-/// A temporary name in the same directory, where a rename is atomic.
-fn beside(path: &Path) -> PathBuf {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.part", std::process::id()));
-    path.with_file_name(name)
+/// Makes text that arrives in chunks safe for a terminal.
+#[derive(Default)]
+struct Escaper {
+    /// The first bytes of a character that continues in the next chunk.
+    rest: Vec<u8>,
+}
+
+impl Escaper {
+    /// The text of the next chunk, or `InvalidData` if it is not UTF-8.
+    fn escape(&mut self, chunk: &[u8]) -> io::Result<String> {
+        let mut bytes = [&self.rest, chunk].concat();
+        let whole = match std::str::from_utf8(&bytes) {
+            Err(error) if error.error_len().is_none() => error.valid_up_to(),
+            _ => bytes.len(),
+        };
+        self.rest = bytes.split_off(whole);
+        String::from_utf8(bytes).map(|text| text::lines(&text)).map_err(|_| io::ErrorKind::InvalidData.into())
+    }
 }
 
 /// Standard output as an [`AsyncWrite`].
 struct Data<'a> {
     out: &'a mut Output,
-    /// Whether the reader of standard output has closed it.
-    gone: bool,
+    /// `None` if the exact bytes are written.
+    escaper: Option<Escaper>,
+    /// Why a write has failed.
+    error: Option<io::ErrorKind>,
 }
 
 impl AsyncWrite for Data<'_> {
@@ -141,9 +156,12 @@ impl AsyncWrite for Data<'_> {
         _: &mut TaskContext<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = self.out.raw(bytes).map(|()| bytes.len());
-        self.gone |= written.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::BrokenPipe);
-        Poll::Ready(written)
+        let written = match self.escaper.as_mut().map(|escaper| escaper.escape(bytes)) {
+            Some(text) => text.and_then(|text| self.out.raw(text.as_bytes())),
+            None => self.out.raw(bytes),
+        };
+        self.error = written.as_ref().err().map(io::Error::kind);
+        Poll::Ready(written.map(|()| bytes.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
@@ -152,5 +170,20 @@ impl AsyncWrite for Data<'_> {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_character_is_escaped_wherever_a_chunk_ends() {
+        let bytes = "größe\u{9b}\n".as_bytes();
+        for at in 0..=bytes.len() {
+            let mut escaper = Escaper::default();
+            let text = escaper.escape(&bytes[..at]).unwrap() + &escaper.escape(&bytes[at..]).unwrap();
+            assert_eq!(text, "größe\\u{9b}\n", "split at {at}");
+        }
     }
 }

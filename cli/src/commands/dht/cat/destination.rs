@@ -1,0 +1,130 @@
+//! The file of `dht cat --output`. It changes as with `> FILE`, but only once all bytes have arrived.
+//!
+//! The bytes go to a temporary file first. A new file is made by renaming that. An existing one is overwritten in place, because a
+//! rename would lose its mode, its owner and the links to it. A device or a pipe gets the bytes directly.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Seek as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// A file that is being received. Dropping it before [`Destination::finish`] leaves the path as it was.
+pub(super) struct Destination {
+    path: PathBuf,
+    /// The file that receives the bytes.
+    file: File,
+    ending: Ending,
+}
+
+enum Ending {
+    /// `file` is the destination.
+    Direct,
+    /// `file` has this temporary name.
+    Rename(PathBuf),
+    /// `file` has no name.
+    Copy,
+}
+
+impl Destination {
+    /// # Errors
+    /// If `path` can't be written.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let name = format!(".chinwag-{:08x}.part", rand::random::<u32>());
+        let create = |part: &Path, mode| {
+            OpenOptions::new().read(true).write(true).create_new(true).mode(mode).open(part)
+        };
+        let (file, ending) = match OpenOptions::new().write(true).open(path) {
+            Ok(file) if !file.metadata()?.is_file() => (file, Ending::Direct),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            Err(_) if !path.is_symlink() => {
+                let part = path.with_file_name(name);
+                (create(&part, 0o666)?, Ending::Rename(part))
+            }
+            _ => {
+                let unnamed = |part: PathBuf| {
+                    create(&part, 0o600).and_then(|file| fs::remove_file(part).map(|()| file))
+                };
+                // A file may be writable although its directory isn't.
+                let file = unnamed(path.with_file_name(&name))
+                    .or_else(|_| unnamed(std::env::temp_dir().join(&name)));
+                (file?, Ending::Copy)
+            }
+        };
+        Ok(Destination { path: path.to_owned(), file, ending })
+    }
+
+    /// A handle for writing the bytes.
+    pub(super) fn writer(&self) -> io::Result<tokio::fs::File> {
+        self.file.try_clone().map(tokio::fs::File::from_std)
+    }
+
+    /// Puts the bytes at the path, durably.
+    ///
+    /// # Errors
+    /// The system's. An existing file may be incomplete then.
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        match &self.ending {
+            Ending::Direct => Ok(()),
+            Ending::Rename(part) => self.file.sync_all().and_then(|()| fs::rename(part, &self.path)),
+            Ending::Copy => {
+                self.file.rewind()?;
+                let mut target = File::create(&self.path)?;
+                io::copy(&mut self.file, &mut target)?;
+                target.sync_all()
+            }
+        }
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        if let Ending::Rename(part) = &self.ending {
+            // It has been renamed, or is incomplete.
+            let _ = fs::remove_file(part);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    fn write(path: &Path, text: &str) {
+        let mut destination = Destination::open(path).unwrap();
+        destination.file.write_all(text.as_bytes()).unwrap();
+        destination.finish().unwrap();
+    }
+
+    #[test]
+    fn only_the_content_of_an_existing_file_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let [private, hard, soft] = ["private", "hard", "soft"].map(|name| dir.path().join(name));
+        fs::write(&private, "a longer text").unwrap();
+        fs::set_permissions(&private, fs::Permissions::from_mode(0o600)).unwrap();
+        fs::hard_link(&private, &hard).unwrap();
+        symlink("private", &soft).unwrap();
+        for (path, text) in [(&private, "one"), (&soft, "two")] {
+            write(path, text);
+            assert_eq!(fs::read_to_string(&hard).unwrap(), text);
+        }
+        assert!(soft.is_symlink());
+        assert_eq!(fs::metadata(&private).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+    }
+
+    #[test]
+    fn a_new_file_may_have_the_longest_name_or_be_behind_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [long, link, target] = [&"n".repeat(255), "link", "target"].map(|name| dir.path().join(name));
+        symlink("target", &link).unwrap();
+        for (path, file) in [(&long, &long), (&link, &target)] {
+            drop(Destination::open(path).unwrap());
+            assert!(!file.exists(), "it appears only when it is whole");
+            write(path, "new");
+            assert_eq!(fs::read_to_string(file).unwrap(), "new");
+        }
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+    }
+}
