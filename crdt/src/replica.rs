@@ -564,6 +564,12 @@ impl Replica {
         true
     }
 
+    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later transfer of whole cells,
+    /// also of one that has repaired the loss, until a checkpoint is written.
+    pub fn has_lost_rows(&self) -> bool {
+        self.has_lost_rows
+    }
+
     fn replay_bundle(&mut self, position: u64, bundle: Arc<Bundle>) -> bool {
         if position <= self.recovered {
             let is_included = bundle.dots().all(|dot| self.clock.covers(dot));

@@ -100,7 +100,7 @@ impl Engine {
         if let Some(papers) = &papers {
             check_grant(papers, keypair.id())?;
         }
-        let is_new = !home.store_path().exists();
+        let missing = crate::missing::at_start(home, papers.is_some());
         let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation, members, notices, bad_rows } = opened;
         let held = records::open(&home.records_path())?;
@@ -109,17 +109,12 @@ impl Engine {
         for record in &members {
             observer.knows(record.id(), &record.statement().name);
         }
-        if is_new && papers.is_some() && home.last_port().is_some() {
-            let row = Row::new(Level::Warn, "store.missing")
-                .with("path", home.store_path().display().to_string())
-                .with(
-                    "why",
-                    "this daemon has run before, and its store is gone; the other members send it the state again",
-                );
-            observer.tell(clock::wall(), row, None);
+        for (path, why) in missing {
+            let row = Row::new(Level::Warn, "store.missing").with("path", path.display().to_string());
+            observer.tell(clock::wall(), row.with("why", why), None);
         }
-        for bad in bad_rows.iter().chain(&held.bad_rows) {
-            observer.tell(clock::wall(), quarantined(bad), None);
+        for row in quarantined(&bad_rows).chain(quarantined(&held.bad_rows)) {
+            observer.tell(clock::wall(), row, None);
         }
 
         let (report, stored) = mpsc::unbounded_channel();
@@ -228,7 +223,7 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
-        let rows = bad_rows.iter().map(quarantined).collect();
+        let rows = quarantined(&bad_rows).collect();
         // A driver that has stopped meanwhile reports that itself.
         let _ = self.commands.send(Command::Recover(gossip, rows)).await;
         Ok(())
@@ -410,8 +405,12 @@ fn no_thread(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
 
-fn quarantined(bad: &BadRow) -> Row {
-    Row::new(Level::Error, "store.row_quarantined").with("table", bad.table).with("why", bad.why.as_str())
+/// One event for each run of rows with the same damage: a lost journal has thousands.
+fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = Row> {
+    bad_rows.chunk_by(BadRow::eq).map(|same| {
+        let row = Row::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
+        row.with("rows", same.len()).with("why", same[0].why.as_str())
+    })
 }
 
 fn check_grant(papers: &Papers, id: NodeId) -> Result<(), Failure> {

@@ -244,9 +244,9 @@ async fn look(shared: &Shared, deaf: &mut Option<Instant>) {
     let free = tokio::task::spawn_blocking(move || free_bytes(&dir)).await.ok().flatten();
     standing.disk_look.end();
     standing.set("space", free.and_then(no_space));
-    standing.set("deleted", shared.home.is_deleted().then(deleted));
 
     let Ok(engine) = shared.running().await else { return };
+    standing.set("deleted", crate::missing::while_running(&shared.home, engine.papers.is_some()));
     if engine.papers.is_none() {
         return;
     }
@@ -263,13 +263,6 @@ async fn look(shared: &Shared, deaf: &mut Option<Instant>) {
             )
         }),
     );
-}
-
-/// The open files still work, and are gone once the daemon ends.
-fn deleted() -> Trouble {
-    let message =
-        "the data directory was deleted: the keys and the membership are lost when this daemon ends";
-    Trouble::new("deleted", message, "chinwag export > FILE    saves the keys")
 }
 
 pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {

@@ -7,6 +7,7 @@
 //! | `overlay.toml` | the overlay's name and id, and this node's grant | 0600 |
 //! | `store.redb` | replicated state, address book, invites | 0600 |
 //! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
+//! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
 //! | `door.redb` | blobs received through the open door | 0600 |
@@ -18,7 +19,7 @@
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
-//! `history` alone is written in place and never synced: it has checksums, and the daemon does without it.
+//! `history` and `store.end` are written in place and never synced: they have checksums, and the daemon does without them.
 
 use crate::lock;
 use crate::storage::journal_path;
@@ -342,8 +343,16 @@ impl Home {
     /// The node's key. The first call creates it from `entropy`.
     ///
     /// # Errors
-    /// If the file can't be read or written, is readable by other users, or is not a key.
+    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's home.
     pub fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+        if self.identity()?.is_none() && self.papers()?.is_some() {
+            return Err(Failure::new(
+                Kind::Storage,
+                format!("{} is missing", self.dir.join("identity.key").display()),
+            )
+            .because("the grant in overlay.toml is valid only with that key")
+            .hint("restore it from a backup, or remove overlay.toml and join the overlay again"));
+        }
         let key = self.key("identity.key", entropy)?;
         // A crash came between writing a new key and its grant: the old key is still a member, or evicted.
         if let Some(node) = self.papers()?.map(|papers| papers.grant.node()).filter(|node| *node != key.id())
@@ -622,6 +631,17 @@ mod tests {
         assert_eq!(fs::read_to_string(&journal).unwrap(), "latest keys");
         assert_eq!(home.papers(), Ok(None));
         assert_eq!(fs::read_to_string(home.store_path()).unwrap(), "keys");
+    }
+
+    #[test]
+    fn the_lost_key_of_a_member_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::open(dir.path()).unwrap();
+        home.found("home".parse().unwrap(), true, entropy()).unwrap();
+        fs::remove_file(dir.path().join("identity.key")).unwrap();
+        let error = home.keypair(|| [9; 32]).unwrap_err();
+        assert!(error.message.ends_with("identity.key is missing"), "{error}");
+        assert!(!dir.path().join("identity.key").exists());
     }
 
     #[test]

@@ -23,8 +23,9 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(crate) fn new(now: Moment) -> Self {
-        Checkpoints { logged: 0, from: now, is_requested: false, writing: None }
+    /// A replica that has lost rows gets a checkpoint at once, so that the next start replays its repair.
+    pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
+        Checkpoints { logged: 0, from: now, is_requested: replica.has_lost_rows(), writing: None }
     }
 
     pub(crate) fn request(&mut self) {

@@ -59,7 +59,7 @@ impl Gossip {
         let mut cx = Context::new(config, me, signer, seed, now);
         Gossip {
             commits: Commits::new(&replica, now),
-            checkpoints: Checkpoints::new(now),
+            checkpoints: Checkpoints::new(&replica, now),
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(),

@@ -119,7 +119,9 @@ async fn a_damaged_row_is_set_aside_and_comes_back_from_the_others() {
     assert!(flip(&store, "a value that is easy") > 0 && flip(&store, "another that is easy") > 0);
 
     gamma.start_again().await;
-    assert!(gamma.told("store.row_quarantined").len() >= 2, "it is told");
+    let rows =
+        gamma.told("store.row_quarantined").into_iter().map(|row| row.fields["rows"].as_u64().unwrap());
+    assert!(rows.sum::<u64>() >= 2, "{}", gamma.log());
     agree(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("k").await, Ok(register("a value that is easy to find")));
     assert_eq!(gamma.get("own").await, Ok(register("another that is easy to find")));
@@ -129,6 +131,24 @@ async fn a_damaged_row_is_set_aside_and_comes_back_from_the_others() {
     gamma.start_again().await;
     agree(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.told("store.row_quarantined").len(), quarantined);
+}
+
+#[tokio::test]
+async fn writes_that_are_lost_with_the_journal_are_counted_in_the_log() {
+    let ground = Ground::new();
+    let mut alpha = ground.start("alpha").await;
+    for n in 0..5 {
+        alpha.write(vec![set(format!("k{n}"), "v")]).await.unwrap();
+    }
+    alpha.kill_9();
+    std::fs::remove_file(alpha.data.join("store.journal")).unwrap();
+    alpha.start_again().await;
+    let lost = eventually("the loss is logged", async || {
+        alpha.told("store.row_quarantined").pop().ok_or_else(|| alpha.log())
+    })
+    .await;
+    assert_eq!(lost.fields["rows"], 5);
+    assert!(alpha.told("store.missing")[0].field("path").ends_with("store.journal"));
 }
 
 fn copy(from: &Path, to: &Path) {

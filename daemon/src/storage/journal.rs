@@ -13,7 +13,11 @@
 //! database from reading the journal of another one.
 //!
 //! A block is written only after the previous one is durable. So an invalid block before a valid one is damage, and its rows
-//! become [`Row::Lost`]. An invalid block at the end counts as a torn write, which was never acknowledged, and is ignored.
+//! become [`Row::Lost`]. An invalid block at the end may be a torn write, which was never acknowledged.
+//!
+//! The *end mark* tells the two apart, and shows what a deleted or truncated journal contained. It is a block without rows, in a
+//! file of its own, written after each fsync of the journal. So the rows that it counts were durable. It is never synced, which
+//! would double the time of a commit: after a power cut it may count too few.
 
 use super::database::{META, is_for_want_of_room, table};
 use super::rows::{Row as _, to_row};
@@ -27,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 /// Names of the id in [`META`]. It is stored twice, because one flipped bit would hide all blocks.
@@ -41,12 +46,27 @@ pub(crate) fn path_of(store: &Path) -> PathBuf {
     store.with_extension("journal")
 }
 
+/// The end mark of the journal of the database at `store`.
+fn end_mark_path(store: &Path) -> PathBuf {
+    store.with_extension("end")
+}
+
+/// The end mark, or nothing if it can't be read.
+fn read_end_mark(store: &Path) -> Vec<u8> {
+    std::fs::read(end_mark_path(store)).unwrap_or_default()
+}
+
 /// A journal that is open for appending.
 #[derive(Debug)]
 pub(super) struct Journal {
     file: Box<dyn StorageBackend>,
     /// Length of the file.
     capacity: usize,
+    path: PathBuf,
+    /// Inode and length of the file, as it was opened.
+    identity: (u64, u64),
+    /// `None` if the disk had no room for it.
+    end_mark: Option<File>,
     content: Content,
 }
 
@@ -81,7 +101,7 @@ impl Journal {
         let path = path_of(store);
         let file = FileBackend::new(open_private(&path)?)?;
         let mut bytes = std::fs::read(&path)?;
-        let content = Content::parse(&bytes, ids);
+        let content = Content::parse(&bytes, ids).up_to(&read_end_mark(store), ids);
         // Existing blocks are written again: the last process may have ended before its fsync, or because that failed.
         bytes.resize(JOURNAL_BYTES_MAX, 0);
         for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
@@ -93,20 +113,24 @@ impl Journal {
         file.sync_data()?;
         File::open(path.with_file_name("."))?.sync_all()?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
-        Ok(Journal { file: Box::new(file), capacity, content })
+        let (identity, end_mark) = (identity(&path)?, open_private(&end_mark_path(store)).ok());
+        Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
     }
 
     pub(super) fn content(&self) -> &Content {
         &self.content
     }
 
-    /// Appends rows durably, the first one at position `first`. Returns false if there is no room for them: then the
-    /// journal certainly doesn't contain them.
+    /// Appends rows durably, the first one at position `first`. Returns false if there is no room for them, or if the file
+    /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
     ///
     /// # Errors
     /// If it is unknown whether the disk has them.
     pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
         let Content { id, end, rows: held, .. } = &mut self.content;
+        if identity(&self.path).ok() != Some(self.identity) {
+            return Ok(false);
+        }
         let Ok(earlier) = held.len().try_into() else { return Ok(false) };
         let block = Batch { id: *id, earlier, first, rows: rows.into() }.to_block();
         let follows = held.last().is_none_or(|(last, _)| last + 1 == first);
@@ -123,6 +147,11 @@ impl Journal {
         self.file.sync_data()?;
         *end += block.len();
         held.extend((first..).zip(rows.iter().cloned()));
+        if let (Some(file), Ok(earlier)) = (&self.end_mark, held.len().try_into()) {
+            let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
+            // The rows are durable without it.
+            let _ = file.write_all_at(&mark.to_block(), 0);
+        }
         Ok(true)
     }
 
@@ -154,6 +183,10 @@ impl Journal {
     }
 }
 
+fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    std::fs::metadata(path).map(|meta| (meta.ino(), meta.len()))
+}
+
 /// The copies of the journal's id in a database; none in a new one.
 pub(super) fn ids(txn: &ReadTransaction) -> Result<Vec<u64>, redb::Error> {
     let Some(meta) = table(txn, META)? else { return Ok(Vec::new()) };
@@ -161,12 +194,14 @@ pub(super) fn ids(txn: &ReadTransaction) -> Result<Vec<u64>, redb::Error> {
 }
 
 impl Content {
-    /// Reads the journal of the database at `store` without changing it. A missing one is empty.
+    /// Reads the journal of the database at `store` without changing it.
     pub(super) fn read(store: &Path, txn: &ReadTransaction) -> Result<Self, redb::Error> {
-        match std::fs::read(path_of(store)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Content::default()),
-            bytes => Ok(Content::parse(&bytes?, &ids(txn)?)),
-        }
+        let bytes = match std::fs::read(path_of(store)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            bytes => bytes?,
+        };
+        let ids = ids(txn)?;
+        Ok(Content::parse(&bytes, &ids).up_to(&read_end_mark(store), &ids))
     }
 
     fn parse(bytes: &[u8], ids: &[u64]) -> Self {
@@ -175,17 +210,34 @@ impl Content {
         while let Some((offset, (batch, len))) =
             (content.end..bytes.len()).step_by(ALIGN_BYTES).find_map(block_at)
         {
-            let lost = usize::from(batch.earlier).saturating_sub(content.rows.len()) as u64;
-            // The quarantine gets these bytes once, with the first lost row.
-            let mut damaged = bytes[content.end..offset].to_vec();
-            for position in batch.first.saturating_sub(lost)..batch.first {
-                content.rows.push((position, Row::Lost));
-                content.bad.push((position, std::mem::take(&mut damaged), "the checksum is wrong".into()));
-            }
+            content.lose_rows_before(&batch, bytes[content.end..offset].to_vec(), "the checksum is wrong");
             content.rows.extend((batch.first..=u64::MAX).zip(batch.rows.into_owned()));
             (content.id, content.end) = (batch.id, offset + len);
         }
         content
+    }
+
+    /// The same with the rows that the end mark counts and the journal lacks.
+    fn up_to(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
+        if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
+            self.lose_rows_before(
+                &mark,
+                Vec::new(),
+                "the journal is missing, cut short or damaged at its end",
+            );
+            self.id = mark.id;
+        }
+        self
+    }
+
+    /// Notes the rows as lost that precede `batch` and weren't found. `damaged` are the bytes in their place.
+    fn lose_rows_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
+        let lost = usize::from(batch.earlier).saturating_sub(self.rows.len()) as u64;
+        for position in batch.first.saturating_sub(lost)..batch.first {
+            self.rows.push((position, Row::Lost));
+            // The quarantine gets these bytes once, with the first lost row.
+            self.bad.push((position, std::mem::take(&mut damaged), why.into()));
+        }
     }
 
     /// The rows, which follow those in the database.

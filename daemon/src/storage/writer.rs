@@ -495,6 +495,9 @@ impl Writer {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
+        if !self.store.path.exists() {
+            return Err(format!("{why}; and {} has been deleted", self.store.path.display()));
+        }
         let (db, _) = open_database(&self.store.path, CACHE_BYTES, FORMAT)
             .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
         self.store.db = db;

@@ -101,6 +101,34 @@ fn repair_prefers_a_peer_with_our_clock() {
     all_have_it_in_the_end(&mut world);
 }
 
+/// `chinwag check` compares such a replay with the running replica.
+#[test]
+fn a_replay_includes_the_repair_of_a_lost_row() {
+    let mut world = World::new(2, 1);
+    for key in ["a", "b", "c"] {
+        world.write(1, vec![set(key, "x")]);
+        settle(&mut world);
+    }
+    // The peer drops its log, so the repair takes whole cells.
+    world.run(5_000 * MS);
+    world.handle(0, crate::Input::WriteDown);
+    world.run(100 * MS);
+    assert_eq!(world.gossip(0).replica().log_len(), 0);
+    world.crash(1);
+    let mut rows = 0..;
+    world.nodes[1].disk.damage(|| rows.next() == Some(1));
+    world.start(1);
+    assert_eq!(world.gossip(1).replica().len(), 2);
+    world.connect_all();
+    settle(&mut world);
+    let repaired = world.gossip(1).replica().clock().clone();
+    assert_eq!(world.gossip(1).replica().len(), 3);
+
+    world.crash(1);
+    world.start(1);
+    assert!(*world.gossip(1).replica().clock() == repaired);
+}
+
 #[test]
 fn two_members_with_a_damaged_cell_each_repair_each_other() {
     let mut world = forgetful(2, 1, 2_000);

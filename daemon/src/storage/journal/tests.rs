@@ -35,7 +35,9 @@ fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
 fn log_after_crash(path: &Path) -> Vec<Row> {
     let (_dir, copy) = place();
     std::fs::copy(path, &copy).unwrap();
-    std::fs::copy(path_of(path), path_of(&copy)).unwrap();
+    for file in [path_of, end_mark_path].into_iter().filter(|file| file(path).exists()) {
+        std::fs::copy(file(path), file(&copy)).unwrap();
+    }
     let opened = open(&copy, NOW, 9).unwrap();
     assert_eq!(opened.bad_rows, []);
     opened.state.rows.into_iter().map(|(_, row)| row).collect()
@@ -99,8 +101,12 @@ proptest! {
 fn rows_survive_repeated_crashes_and_a_torn_block_is_overwritten() {
     let (_dir, path) = place();
     let all = entries(6);
-    append_and_crash(&path, 1, &rows(&all[..3]));
+    append_and_crash(&path, 1, &rows(&all[..2]));
+    let end_mark = read_end_mark(&path);
+    append_and_crash(&path, 3, &rows(&all[2..3]));
+    // The power fails before the third block's fsync returns.
     damage(&path, 2);
+    std::fs::write(end_mark_path(&path), end_mark).unwrap();
     assert_eq!(live_keys(&path).unwrap(), 2);
     append_and_crash(&path, 3, &rows(&all[2..]));
     let found = examine(&path).unwrap().unwrap();
@@ -122,6 +128,47 @@ fn a_damaged_block_is_reported_once_and_quarantined() {
         assert_eq!(opened.state.rows[1], (2, Row::Lost));
     }
     assert_eq!(examine(&path).unwrap().unwrap().counts.quarantined_rows, 1);
+}
+
+#[test]
+fn rows_that_are_lost_with_the_end_of_the_journal_are_reported_once() {
+    let len = blocks(ID, &rows(&entries(1)))[0].len();
+    let keep_one_block = |then: Vec<u8>| {
+        move |journal: &Path| {
+            let bytes = std::fs::read(journal).unwrap();
+            std::fs::write(journal, [&bytes[..len + len / 2], &then].concat()).unwrap();
+        }
+    };
+    let [cut, zeroed, garbled] =
+        [vec![], vec![0; JOURNAL_BYTES_MAX / 2], vec![0x5a; 4_096]].map(keep_one_block);
+    let deleted = |journal: &Path| std::fs::remove_file(journal).unwrap();
+    for (harm, left) in [(&deleted as &dyn Fn(&Path), 0), (&cut, 1), (&zeroed, 1), (&garbled, 1)] {
+        let (_dir, path) = place();
+        append_and_crash(&path, 1, &rows(&entries(4)));
+        harm(&path_of(&path));
+        assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 4 - left);
+        for reported in [4 - left, 0] {
+            let opened = open(&path, NOW, 2).unwrap();
+            assert_eq!((opened.bad_rows.len(), logged(&opened)), (reported, entries(left as u64)));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_journal_that_is_deleted_or_cut_while_open_loses_nothing_after_the_next_commit() {
+    let cut = |journal: PathBuf| std::fs::write(journal, "");
+    for harm in [std::fs::remove_file::<PathBuf> as fn(PathBuf) -> io::Result<()>, cut] {
+        let (_dir, path) = place();
+        let all = rows(&entries(4));
+        append_and_crash(&path, 1, &all[..2]);
+        let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
+        harm(path_of(&path)).unwrap();
+        for len in 3..=4 {
+            storage.commit(BatchId(1), len as u64, all[len - 1..len].to_vec(), Vec::new());
+            assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
+            assert_eq!(log_after_crash(&path), all[..len]);
+        }
+    }
 }
 
 #[test]
