@@ -95,8 +95,8 @@ pub enum ClueKind {
     },
     /// Other members reported it alive.
     Vouched,
-    /// It left the overlay.
-    Left,
+    /// Its daemon was shut down. It is still a member.
+    Stopped,
     /// Evidence that this build does not know.
     #[serde(other)]
     Unknown,

@@ -29,8 +29,8 @@ pub enum MemberState {
     Suspect,
     /// It does not answer, and neither do others reach it.
     Down,
-    /// It has left the overlay.
-    Left,
+    /// Its daemon was shut down. It is still a member.
+    Stopped,
 }
 
 /// As in JSON.

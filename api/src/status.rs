@@ -155,8 +155,8 @@ pub struct Counts {
     pub suspect: u64,
     /// Down.
     pub down: u64,
-    /// Left.
-    pub left: u64,
+    /// Shut down.
+    pub stopped: u64,
 }
 
 /// A member's suspicion.

@@ -13,8 +13,8 @@ pub struct Mark(u8);
 pub enum MarkKind {
     /// Nothing is recorded: the observer was off or paused, or did not know the member yet.
     Blank,
-    /// The member has left.
-    Left,
+    /// The member is stopped.
+    Stopped,
     /// The member is alive according to others. The observer is not connected to it.
     Indirect,
     /// The member answers and has every write.
@@ -38,8 +38,8 @@ pub const EDGE: Rgb = [0x3f, 0x9d, 0x84];
 impl Mark {
     /// Nothing is recorded.
     pub const BLANK: Mark = Mark(0x00);
-    /// The member has left.
-    pub const LEFT: Mark = Mark(0x10);
+    /// The member is stopped.
+    pub const STOPPED: Mark = Mark(0x10);
     /// The member is alive according to others.
     pub const INDIRECT: Mark = Mark(0x20);
     /// The member has every write.
@@ -79,7 +79,7 @@ impl Mark {
     pub const fn kind(self) -> MarkKind {
         match self.0 {
             0x00..=0x0f => MarkKind::Blank,
-            0x10..=0x1f => MarkKind::Left,
+            0x10..=0x1f => MarkKind::Stopped,
             0x20..=0x2f => MarkKind::Indirect,
             0x30 => MarkKind::InSync,
             0x31..=0x3f => MarkKind::Behind,
@@ -99,7 +99,7 @@ impl MarkKind {
     /// All kinds, the least severe first.
     pub const ALL: [MarkKind; 8] = [
         MarkKind::Blank,
-        MarkKind::Left,
+        MarkKind::Stopped,
         MarkKind::Indirect,
         MarkKind::InSync,
         MarkKind::Behind,
@@ -112,7 +112,7 @@ impl MarkKind {
     pub const fn name(self) -> &'static str {
         match self {
             MarkKind::Blank => "nothing recorded",
-            MarkKind::Left => "left",
+            MarkKind::Stopped => "stopped",
             MarkKind::Indirect => "alive, as others say",
             MarkKind::InSync => "in sync",
             MarkKind::Behind => "behind",
@@ -126,7 +126,7 @@ impl MarkKind {
     pub const fn height(self) -> u8 {
         match self {
             MarkKind::Blank => 0,
-            MarkKind::Left => 8,
+            MarkKind::Stopped => 8,
             MarkKind::Down => 12,
             MarkKind::Silent | MarkKind::Suspect => 50,
             MarkKind::Behind => 78,
@@ -138,7 +138,7 @@ impl MarkKind {
     pub const fn glyph(self) -> char {
         match self {
             MarkKind::Blank => ' ',
-            MarkKind::Left => '·',
+            MarkKind::Stopped => '·',
             MarkKind::Indirect | MarkKind::InSync => '▇',
             MarkKind::Behind => '▆',
             MarkKind::Silent => '░',
@@ -151,7 +151,7 @@ impl MarkKind {
     pub const fn light(self) -> Rgb {
         match self {
             MarkKind::Blank => [0xe4, 0xe7, 0xea],
-            MarkKind::Left | MarkKind::Silent => [0x7d, 0x85, 0x90],
+            MarkKind::Stopped | MarkKind::Silent => [0x7d, 0x85, 0x90],
             MarkKind::Indirect | MarkKind::InSync => [0xcf, 0xea, 0xe1],
             MarkKind::Behind => [0x3a, 0x78, 0xd4],
             MarkKind::Suspect => [0xc2, 0x7c, 0x00],
@@ -168,7 +168,7 @@ mod tests {
     fn marks_are_ordered_by_severity() {
         let marks = [
             Mark::BLANK,
-            Mark::LEFT,
+            Mark::STOPPED,
             Mark::INDIRECT,
             Mark::IN_SYNC,
             Mark::behind(1),

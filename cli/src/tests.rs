@@ -432,10 +432,10 @@ async fn an_explanation_begins_with_its_conclusion() {
         ),
         (silent, vec![], "timed_out", "cy does not answer, heard 15.1 s ago; it is not declared down yet."),
         (
-            member("cy", MemberState::Left),
+            member("cy", MemberState::Stopped),
             vec![],
             "refused",
-            "cy has left: its daemon was ended with `chinwag leave`, Ctrl-C or SIGTERM.",
+            "cy has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.",
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();

@@ -177,10 +177,10 @@ struct Sight<'a> {
     suspect: Vec<&'a Seen>,
     silent: Vec<&'a Seen>,
     behind: Vec<&'a Seen>,
-    left: Vec<&'a Seen>,
+    stopped: Vec<&'a Seen>,
     /// How many members agree.
     agreed: usize,
-    /// How many members have not left.
+    /// How many members have not stopped.
     all: usize,
 }
 
@@ -188,10 +188,10 @@ impl<'a> Sight<'a> {
     fn new(view: &'a View) -> Self {
         let of = |kind| view.members.iter().filter(|member| member.kind() == kind).collect::<Vec<_>>();
         let [down, suspect] = [MarkKind::Down, MarkKind::Suspect].map(of);
-        let [silent, behind, left] = [MarkKind::Silent, MarkKind::Behind, MarkKind::Left].map(of);
+        let [silent, behind, stopped] = [MarkKind::Silent, MarkKind::Behind, MarkKind::Stopped].map(of);
         let agreed = of(MarkKind::InSync).len() + of(MarkKind::Indirect).len();
         let all = agreed + down.len() + suspect.len() + silent.len() + behind.len();
-        Sight { view, down, suspect, silent, behind, left, agreed, all }
+        Sight { view, down, suspect, silent, behind, stopped, agreed, all }
     }
 
     fn verdict(&self) -> Verdict {
@@ -205,13 +205,13 @@ impl<'a> Sight<'a> {
     }
 
     fn alone(&self) -> Verdict {
-        let (heading, line) = match self.left.len() {
+        let (heading, line) = match self.stopped.len() {
             0 if self.view.at.is_some() => ("member", String::new()),
             0 => ("member", "Type `chinwag invite` here, and what it prints on the other machine.".into()),
             n => {
                 let have = self.tense(if n == 1 { "has" } else { "have" }, "had");
-                let names = if n > NAMES_MAX { format!("{n} members") } else { self.names(&self.left) };
-                ("member running", format!("{names} {have} left."))
+                let names = if n > NAMES_MAX { format!("{n} members") } else { self.names(&self.stopped) };
+                ("member running", format!("{names} {have} stopped."))
             }
         };
         let heading = format!("{} {} the only {heading}.", self.view.name, self.tense("is", "was"));

@@ -510,7 +510,7 @@ impl Driver {
         self.turn.ending = ending;
         if ending == Ending::Leave {
             self.turn.leave_by = Some(now + LEAVE_WITHIN);
-            self.handle(now, Membership::Leave);
+            self.handle(now, Membership::Stop);
         } else {
             self.turn.leave_by = Some(now + FLUSH);
         }

@@ -180,7 +180,7 @@ fn mark(member: &Liveness, lacked: Option<u64>, is_new: bool) -> Mark {
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
     };
     match member.state {
-        State::Left => Mark::LEFT,
+        State::Stopped => Mark::STOPPED,
         State::Down => Mark::DOWN,
         State::Suspect => Mark::suspect(member.phi),
         State::Alive if is_silent() => Mark::silent(member.phi),

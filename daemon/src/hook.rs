@@ -23,7 +23,7 @@ const EVENTS: [&str; 7] = [
     "member.alive",
     "member.suspect",
     "member.down",
-    "member.left",
+    "member.stopped",
     "member.tagged",
     "member.reaped",
     "member.name_conflict",

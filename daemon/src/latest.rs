@@ -95,7 +95,8 @@ impl Latest {
         observer: &Observer,
         now: chinwag_base::Moment,
     ) -> Writes {
-        let of = node.membership().liveness(now).filter(|member| member.state != State::Left).count() as u64;
+        let of =
+            node.membership().liveness(now).filter(|member| member.state != State::Stopped).count() as u64;
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let holders = node.gossip().holders(change.dot, NodeId::from_bytes([0; 32]));
             let (with, without): (Vec<_>, Vec<_>) = holders.partition(|(_, has)| *has);

@@ -211,7 +211,9 @@ impl Observer {
                     .with("inc", incarnation.get())
                     .with("unverified", *unverified)
             }
-            Membership::Left { id, .. } => Row::new(Level::Info, "member.left").with("name", self.name(id)),
+            Membership::Stopped { id, .. } => {
+                Row::new(Level::Info, "member.stopped").with("name", self.name(id))
+            }
             Membership::Granted { name, role, .. } => Row::new(Level::Info, "member.granted")
                 .with("name", name.to_string())
                 .with("role", role.to_string()),

@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_status_counts_members() {
-        let counts = Counts { alive: 3, suspect: 1, down: 2, left: 9 };
+        let counts = Counts { alive: 3, suspect: 1, down: 2, stopped: 9 };
         assert_eq!(status(Some("home"), &counts, &[]), "overlay home: 3 alive, 1 suspect, 2 down");
         assert!(status(None, &counts, &[]).contains("chinwag init"));
         let problems = ["the disk is full".to_owned()];

@@ -35,7 +35,7 @@ impl Away {
     /// Adds a member that was removed from the view.
     pub(crate) fn insert(&mut self, now: Moment, version: Version, record: Arc<Record>) {
         let id = record.id();
-        let record = (version.state != State::Left).then_some(record);
+        let record = (version.state != State::Stopped).then_some(record);
         self.absences.insert(id, Absence { version, since: now, record });
     }
 

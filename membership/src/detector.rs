@@ -148,7 +148,7 @@ impl Detector {
 
     /// Pings a subject in turn.
     pub(crate) fn take_turn(&mut self, cx: &Context, fx: &mut Effects, subject: NodeId) {
-        if !self.subjects.contains(&subject) || cx.me.has_left() {
+        if !self.subjects.contains(&subject) || cx.me.has_stopped() {
             return;
         }
         // Fallback if no ack sets a better time: each observer's share of the period.
@@ -289,7 +289,7 @@ impl Detector {
         if let Some(entry) = cx.view.get(&peer) {
             self.links.entry(peer).or_default().refused = why == DialFailure::Refused;
             // Also for a member that is down: whether its machine refuses or is silent tells why.
-            if entry.version.state != State::Left {
+            if entry.version.state != State::Stopped {
                 self.note(cx.now, peer, Evidence::NotReached(why.clone()));
             }
         }

@@ -88,7 +88,7 @@ impl Membership {
     }
 
     pub(crate) fn take_detour(&mut self, now: Moment, peer: NodeId) {
-        if self.is_connected(&peer) || self.me.has_left() {
+        if self.is_connected(&peer) || self.me.has_stopped() {
             return;
         }
         let is_present = self.view.is_present(&peer);
@@ -157,7 +157,8 @@ impl Membership {
             }
             return;
         }
-        let is_wanted = self.view.get(&from).is_some() && !self.mesh.is_direct(&from) && !self.me.has_left();
+        let is_wanted =
+            self.view.get(&from).is_some() && !self.mesh.is_direct(&from) && !self.me.has_stopped();
         if is_wanted && self.mesh.routes_mut().take_answer(now, from) {
             self.dial_now(now, from);
         }
@@ -209,7 +210,7 @@ impl Membership {
     pub(crate) fn check_relays(&mut self, now: Moment) {
         let relayed: Vec<_> =
             self.mesh.routes().relayed().filter(|(peer, _)| self.is_connected(peer)).collect();
-        if relayed.is_empty() || self.me.has_left() {
+        if relayed.is_empty() || self.me.has_stopped() {
             return;
         }
         self.agenda.set(Task::Relays, now + CHECK_EVERY);

@@ -124,7 +124,7 @@ impl Membership {
             Err(why) => return self.event(Event::RecordRefused { from: self.me.id(), about: id, why }),
         };
         // A member that left is kept as left, so that older news can't revive it, and is not dialled.
-        let left = record.version().state == State::Left;
+        let left = record.version().state == State::Stopped;
         self.view.put(record, (!left).then_some(Unverified::Remembered), now);
         if !left {
             self.dialer.plans.set(id, Plan { due: now, failures: 0 });
@@ -220,7 +220,7 @@ impl Membership {
 
     /// Dials in place of a running dial.
     pub(crate) fn dial_anew(&mut self, now: Moment, peer: NodeId) {
-        if !self.me.has_left() {
+        if !self.me.has_stopped() {
             self.dialer.under_way.remove(&peer);
             self.dial_now(now, peer);
         }
@@ -283,7 +283,7 @@ impl Membership {
             let due = self.dialer.plans.first().filter(|(plan, _)| plan.due <= now);
             let Some((Plan { due, failures }, peer)) = due else { break };
             let is_wanted = self.is_dialled(&peer) || self.dialer.seeds.contains_key(&peer);
-            if self.is_connected(&peer) || !is_wanted || self.me.has_left() {
+            if self.is_connected(&peer) || !is_wanted || self.me.has_stopped() {
                 self.dialer.drop_plan(&peer);
                 continue;
             }
@@ -319,7 +319,7 @@ impl Membership {
 
     fn is_awaited(&self, peer: &NodeId) -> bool {
         match self.view.get(peer) {
-            Some(entry) if entry.version.state != State::Left && self.is_dialled(peer) => true,
+            Some(entry) if entry.version.state != State::Stopped && self.is_dialled(peer) => true,
             _ => self.view.away().record(peer).is_some() || self.dialer.seeds.contains_key(peer),
         }
     }

@@ -54,8 +54,8 @@ pub enum Event {
         /// Decided by silence alone, because too few verifiers exist. This belief is not gossiped.
         unverified: bool,
     },
-    /// A member left the overlay.
-    Left {
+    /// A member said goodbye. It stays a member.
+    Stopped {
         /// The member.
         id: NodeId,
         /// Its name.

@@ -61,8 +61,8 @@ pub enum Evidence {
     Alive(Incarnation),
     /// Another member confirms that it is alive.
     Vouched,
-    /// It left the overlay.
-    Left,
+    /// Its daemon was shut down. It is still a member.
+    Stopped,
 }
 
 impl Evidence {

@@ -185,7 +185,7 @@ impl Membership {
 
     /// Whether a member is in the view and considered down or left.
     fn is_gone(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some_and(|entry| entry.is_lost() || entry.version.state == State::Left)
+        self.view.get(id).is_some_and(|entry| entry.is_lost() || entry.version.state == State::Stopped)
     }
 
     /// Whether a member is outside the view and still dialled.

@@ -43,7 +43,7 @@ impl Membership {
         let expected = |id: &NodeId| {
             self.view.get(id).is_some_and(|entry| {
                 let is_down = entry.version.state == State::Down && entry.unverified.is_none();
-                entry.version.state != State::Left && !is_down && !self.detector.is_refused(id)
+                entry.version.state != State::Stopped && !is_down && !self.detector.is_refused(id)
             })
         };
         let ids = self.view.iter().map(|(id, _)| *id);

@@ -117,7 +117,7 @@ impl Core for Membership {
             }
             Input::Wall(wall) => self.on_wall(now, wall),
             Input::Notices(notices) => self.learn_notices(now, self.me.id(), notices),
-            Input::Leave => self.on_leave(now),
+            Input::Stop => self.on_stop(now),
         }
         self.settle(now);
     }

@@ -139,10 +139,10 @@ impl Membership {
         let (name, tags) = (record.statement().name.clone(), tags.clone());
         // Goodbyes are stored too, or the member would count as down after a restart.
         self.keep_page(now, record);
-        if version.state == State::Left {
+        if version.state == State::Stopped {
             self.dialer.drop_plan(&id);
-            self.detector.note(now, id, Evidence::Left);
-            return self.event(Event::Left { id, name });
+            self.detector.note(now, id, Evidence::Stopped);
+            return self.event(Event::Stopped { id, name });
         }
         self.detect(now, |d, _, fx| d.answer_verifications(fx, id, Found::Life));
         if !was_alive {
@@ -237,7 +237,7 @@ impl Membership {
     fn disbelieve(&mut self, now: Moment, from: NodeId, id: NodeId, state: State) -> bool {
         let fresh = (self.detector.rto(&self.config, &id) * 2).max(self.config.profile.stall_floor());
         let is_heard = self.detector.heard(&id).is_some_and(|heard| now.since(heard) < fresh);
-        if !is_heard || !self.is_connected(&id) || state == State::Left || from == id {
+        if !is_heard || !self.is_connected(&id) || state == State::Stopped || from == id {
             return false;
         }
         self.tell(now, id, Some(state));

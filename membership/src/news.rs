@@ -104,7 +104,7 @@ impl Membership {
                 }
                 (None, Some(order)) => Update::Forget(order.clone()),
                 (Some(entry), _) => {
-                    let full = matches!(entry.version.state, State::Left) || sends < FULL_SENDS;
+                    let full = matches!(entry.version.state, State::Stopped) || sends < FULL_SENDS;
                     match self.detector.held_claim(&self.view, &id).or_else(|| entry.claim(id)) {
                         Some(claim) => Update::Claim(claim),
                         None if full => Update::Record(entry.record.clone()),

@@ -76,8 +76,8 @@ impl Myself {
         &self.identity
     }
 
-    pub(crate) fn has_left(&self) -> bool {
-        self.standing == Standing::Left
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.standing == Standing::Stopped
     }
 
     /// The mean stall that observers allow for.
@@ -152,7 +152,7 @@ impl Membership {
         let has_other_role = grant.role() != self.me.identity.grant.role();
         let (id, name, role) = (self.me.id(), self.me.identity.name.clone(), grant.role());
         self.me.identity.grant = grant;
-        if !self.me.has_left() {
+        if !self.me.has_stopped() {
             self.sign_anew(now);
         }
         if has_other_role {
@@ -162,7 +162,7 @@ impl Membership {
 
     pub(crate) fn on_addresses(&mut self, now: Moment, mut addresses: Vec<Address>) {
         addresses.truncate(ADDRESSES_MAX);
-        if addresses != self.me.identity.addresses && !self.me.has_left() {
+        if addresses != self.me.identity.addresses && !self.me.has_stopped() {
             if has_new_public(&self.me.identity.addresses, &addresses) {
                 self.mesh.routes_mut().restart_detours();
             }
@@ -174,7 +174,7 @@ impl Membership {
     /// Ignores tags that peers would refuse; the API validates them before and reports the error.
     pub(crate) fn on_tags(&mut self, now: Moment, tags: Tags) {
         let is_new = tags != self.me.identity.tags;
-        if is_new && !self.me.has_left() && chinwag_base::tag::check(&tags).is_ok() {
+        if is_new && !self.me.has_stopped() && chinwag_base::tag::check(&tags).is_ok() {
             self.me.identity.tags = tags;
             self.sign_anew(now);
         }
@@ -233,16 +233,16 @@ impl Membership {
     fn advertise(&mut self, now: Moment) {
         let mean = self.me.stalls.mean(now, self.config.profile.stall_floor()).min(STALL_MEAN_MAX);
         let advertised = self.me.advertised;
-        if mean.abs_diff(advertised) > advertised / STALL_CHANGE_MIN && !self.me.has_left() {
+        if mean.abs_diff(advertised) > advertised / STALL_CHANGE_MIN && !self.me.has_stopped() {
             self.sign_anew(now);
         }
     }
 
-    pub(crate) fn on_leave(&mut self, now: Moment) {
-        if self.me.has_left() {
+    pub(crate) fn on_stop(&mut self, now: Moment) {
+        if self.me.has_stopped() {
             return;
         }
-        self.me.standing = Standing::Left;
+        self.me.standing = Standing::Stopped;
         self.sign_anew(now);
         let record = self.record().clone();
         let peers: Vec<NodeId> = self.connected().collect();

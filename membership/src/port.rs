@@ -100,8 +100,8 @@ pub enum Input {
     Wall(WallTime),
     /// Notices of the roll that were signed on this node, or that a peer showed when it refused us.
     Notices(Vec<Arc<Notice>>),
-    /// Leave the overlay.
-    Leave,
+    /// Say goodbye, because the process ends. The node stays a member.
+    Stop,
 }
 
 /// How a connection ended.

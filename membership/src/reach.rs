@@ -172,7 +172,7 @@ impl Membership {
             return;
         }
         let is_a_members = self.view.is_present(&call.caller);
-        let is_leaving = self.me.has_left();
+        let is_leaving = self.me.has_stopped();
         if !is_a_members || is_leaving || !self.calls.has_room_for(call.caller) {
             return;
         }

@@ -23,8 +23,8 @@ pub const INCARNATION_MAX: u64 = 1 << 48;
 pub enum Standing {
     /// Present.
     Alive,
-    /// Leaving; not to be missed or dialled.
-    Left,
+    /// Shutting down: its silence is no failure.
+    Stopped,
 }
 
 /// The signed content of a record.
@@ -38,7 +38,7 @@ pub struct Statement {
     pub generation: Generation,
     /// Version number of this statement; rises with every change and every refutation.
     pub incarnation: Incarnation,
-    /// Present or leaving.
+    /// Present or shutting down.
     pub standing: Standing,
     /// Display name.
     pub name: Name,
@@ -62,7 +62,7 @@ impl Statement {
         bytes.extend_from_slice(&self.incarnation.get().to_be_bytes());
         bytes.push(match self.standing {
             Standing::Alive => 0,
-            Standing::Left => 1,
+            Standing::Stopped => 1,
         });
         let mut text = |t: &str| {
             bytes.extend_from_slice(&(t.len() as u32).to_be_bytes());
@@ -218,7 +218,7 @@ impl Record {
             incarnation: self.statement.incarnation,
             state: match self.statement.standing {
                 Standing::Alive => State::Alive,
-                Standing::Left => State::Left,
+                Standing::Stopped => State::Stopped,
             },
         }
     }

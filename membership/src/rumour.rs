@@ -87,8 +87,8 @@ impl Known {
 
     /// Whether a goodbye is news about a member that is away.
     fn awaits_goodbye(self, heard: Version) -> bool {
-        heard.state == State::Left
-            && matches!(self, Known::Away(known) if known.state != State::Left && known < heard)
+        heard.state == State::Stopped
+            && matches!(self, Known::Away(known) if known.state != State::Stopped && known < heard)
     }
 }
 
@@ -100,7 +100,7 @@ pub fn on_record(known: Known, heard: Version) -> OnRecord {
         Known::Here(_) => OnRecord::Believe,
         // A goodbye of a member outside the view matters only if the member is still dialled.
         Known::Away(_) if known.awaits_goodbye(heard) => OnRecord::Part,
-        Known::Never | Known::Away(_) if heard.state == State::Left => OnRecord::Old,
+        Known::Never | Known::Away(_) if heard.state == State::Stopped => OnRecord::Old,
         Known::Away(_) if known.is_ghost(heard) => OnRecord::Ghost,
         Known::Never | Known::Away(_) => OnRecord::Believe,
     }
@@ -141,7 +141,7 @@ pub fn on_self(own: Version, heard: Version) -> OnSelf {
     if heard.generation != own.generation {
         return if heard.generation > own.generation { OnSelf::Later } else { OnSelf::Ignore };
     }
-    if !is_accused || own.state == State::Left {
+    if !is_accused || own.state == State::Stopped {
         return OnSelf::Ignore;
     }
     // Only we raise our incarnation, so no peer can have seen a higher one of this process life.
@@ -154,7 +154,7 @@ pub fn on_self(own: Version, heard: Version) -> OnSelf {
 
 /// The incarnation that refutes an accusation of `accused`; `None` if it has been refuted or we have left.
 pub fn refutation(own: Version, accused: Incarnation) -> Option<Incarnation> {
-    (own.state != State::Left && accused >= own.incarnation).then(|| own.incarnation.next())
+    (own.state != State::Stopped && accused >= own.incarnation).then(|| own.incarnation.next())
 }
 
 #[cfg(test)]
@@ -168,15 +168,15 @@ mod tests {
 
     #[test]
     fn an_unheard_member_returns_but_not_with_an_older_record() {
-        use State::{Alive, Down, Left};
+        use State::{Alive, Down, Stopped};
         let unheard = Known::Away(v(3, Alive));
         assert_eq!(on_record(unheard, v(3, Alive)), OnRecord::Believe);
         assert_eq!(on_record(unheard, v(2, Alive)), OnRecord::Ghost);
         assert!(!is_wanted(unheard, v(2, Alive)) && is_wanted(unheard, v(3, Alive)));
         assert_eq!(on_record(Known::Away(v(3, Down)), v(3, Alive)), OnRecord::Ghost);
         assert_eq!(on_record(Known::Away(v(3, Down)), v(4, Alive)), OnRecord::Believe);
-        assert_eq!(on_record(Known::Away(v(3, Down)), v(4, Left)), OnRecord::Part);
-        assert_eq!(on_record(Known::Away(v(4, Left)), v(5, Left)), OnRecord::Old);
+        assert_eq!(on_record(Known::Away(v(3, Down)), v(4, Stopped)), OnRecord::Part);
+        assert_eq!(on_record(Known::Away(v(4, Stopped)), v(5, Stopped)), OnRecord::Old);
     }
 
     #[test]
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(on_self(own, v(2, State::Down)), OnSelf::Refute);
         assert_eq!(on_self(own, v(1, State::Down)), OnSelf::Ignore);
         assert_eq!(on_self(own, v(3, State::Down)), OnSelf::NeverHad);
-        assert_eq!(on_self(v(2, State::Left), v(2, State::Down)), OnSelf::Ignore);
+        assert_eq!(on_self(v(2, State::Stopped), v(2, State::Down)), OnSelf::Ignore);
         assert_eq!(refutation(own, Incarnation::new(2)), Some(Incarnation::new(3)));
         assert_eq!(refutation(own, Incarnation::new(1)), None, "a change of ours has refuted it meanwhile");
         let later = Version { generation: Generation::new(2), ..own };

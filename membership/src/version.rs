@@ -18,8 +18,8 @@ pub enum State {
     Suspect,
     /// Enough members couldn't reach it for long enough.
     Down,
-    /// It left the overlay.
-    Left,
+    /// Its daemon was shut down. It is still a member.
+    Stopped,
 }
 
 impl State {
@@ -35,7 +35,7 @@ impl fmt::Display for State {
             State::Alive => "alive",
             State::Suspect => "suspect",
             State::Down => "down",
-            State::Left => "left",
+            State::Stopped => "stopped",
         })
     }
 }
@@ -73,6 +73,6 @@ mod tests {
             |g, i, state| Version { generation: Generation::new(g), incarnation: Incarnation::new(i), state };
         assert!(v(1, 1, State::Suspect) > v(1, 1, State::Alive));
         assert!(v(1, 2, State::Alive) > v(1, 1, State::Down));
-        assert!(v(2, 0, State::Alive) > v(1, 9, State::Left));
+        assert!(v(2, 0, State::Alive) > v(1, 9, State::Stopped));
     }
 }

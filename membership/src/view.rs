@@ -65,7 +65,7 @@ impl Entry {
         let verdict = match state {
             State::Suspect => Verdict::Suspect,
             State::Down => Verdict::Down,
-            State::Alive | State::Left => return None,
+            State::Alive | State::Stopped => return None,
         };
         let (by, phi) = *self.accuser.as_deref()?;
         Some(Claim { id, generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 })

@@ -313,7 +313,7 @@ impl Node {
 
     /// Passes an output on. Returns whether it reports a change of the members.
     fn membership_output(&mut self, output: chinwag_membership::Output) -> bool {
-        use chinwag_membership::Event::{Alive, Down, Evicted, Granted, Left, Reaped, Suspect};
+        use chinwag_membership::Event::{Alive, Down, Evicted, Granted, Reaped, Stopped, Suspect};
         use chinwag_membership::Output as From;
         let is_change = matches!(
             &output,
@@ -321,7 +321,7 @@ impl Node {
                 Alive { .. }
                     | Suspect { .. }
                     | Down { .. }
-                    | Left { .. }
+                    | Stopped { .. }
                     | Reaped { .. }
                     | Granted { .. }
                     | Evicted { .. }
@@ -406,7 +406,7 @@ impl Node {
 
     /// A member as gossip and DHT need it; `None` if it left.
     fn tell_of(&self, member: Member) -> Option<(chinwag_gossip::Member, chinwag_dht::Member)> {
-        if member.state == State::Left {
+        if member.state == State::Stopped {
             return None;
         }
         let hoped_for = self.hope_until.is_some() && member.unverified && member.heard.is_none();

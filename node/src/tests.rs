@@ -510,7 +510,7 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
     assert_eq!(world.ask(ids[2], put).result, Err(AskError::Reader));
     // A reader owns no records, and neither does a member that left.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
-    world.give(ids[1], Membership::Leave);
+    world.give(ids[1], Membership::Stop);
     world.run(Duration::from_secs(1));
     assert_eq!(world.node(ids[0]).dht().members(), 1);
 }
@@ -562,9 +562,9 @@ fn a_frame_with_trailing_bytes_is_refused() {
 #[test]
 fn a_goodbye_is_received_and_followed_by_departure() {
     let (mut world, a, b) = pair();
-    world.give(a, Membership::Leave);
+    world.give(a, Membership::Stop);
     world.run(Duration::from_millis(500));
-    assert_eq!(world.node(b).membership().member(world.now(), &a).unwrap().state, State::Left);
+    assert_eq!(world.node(b).membership().member(world.now(), &a).unwrap().state, State::Stopped);
 }
 
 proptest! {

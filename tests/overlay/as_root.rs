@@ -81,7 +81,7 @@ async fn a_containers_first_process_reaps_orphans_and_passes_signals_on() {
     .unwrap();
     let ended = eventually("it ends", async || first.0.try_wait().unwrap().ok_or("it runs".to_owned())).await;
     assert_eq!(ended.code(), Some(0));
-    assert_eq!(alpha.told("member.left").iter().filter(|row| row.field("name") == "first").count(), 1);
+    assert_eq!(alpha.told("member.stopped").iter().filter(|row| row.field("name") == "first").count(), 1);
 }
 
 #[tokio::test]

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 async fn is_seen_to_leave(gone: &str, others: &[&Daemon]) {
     for daemon in others {
-        daemon.comes_to_see(gone, MemberState::Left).await;
+        daemon.comes_to_see(gone, MemberState::Stopped).await;
         assert_eq!(daemon.accused(), [""; 0], "leaving is no failure, but {} says so", daemon.name);
-        assert_eq!(daemon.told("member.left")[0].field("name"), gone);
+        assert_eq!(daemon.told("member.stopped")[0].field("name"), gone);
     }
 }
 
@@ -25,7 +25,7 @@ async fn a_terminated_member_is_known_to_have_left_and_may_return() {
     assert_eq!(status.code(), Some(0));
     is_seen_to_leave("gamma", &[&alpha, &beta]).await;
     let counts = alpha.status().await.members;
-    assert_eq!((counts.alive, counts.left), (2, 1));
+    assert_eq!((counts.alive, counts.stopped), (2, 1));
     let files: Vec<_> =
         std::fs::read_dir(ground.runtime()).unwrap().map(|f| f.unwrap().file_name()).collect();
     assert!(!files.iter().any(|f| f == "gamma.json" || f == "gamma.sock"), "it cleans up: {files:?}");
@@ -72,7 +72,7 @@ async fn a_stopped_daemon_stays_a_member() {
     // Without a verifier, the verdict is not due before 30 s of silence.
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     alpha.comes_to_see("beta", MemberState::Down).await;
-    assert!(alpha.told("member.left").is_empty());
+    assert!(alpha.told("member.stopped").is_empty());
     alpha.write(vec![set("k", "missed")]).await.unwrap();
     beta.start_again().await;
     agree(&[&alpha, &beta]).await;

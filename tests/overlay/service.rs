@@ -212,7 +212,7 @@ async fn a_command_is_run_for_each_event_of_a_member() {
     let (invite, told) = (ground.path().join("invite"), ground.path().join("told"));
     let any = ["--listen", "127.0.0.1:0"];
     let line = format!(
-        "echo $CHINWAG_NAME $CHINWAG_MEMBER $CHINWAG_EVENT >> {}; test $CHINWAG_EVENT != member.left",
+        "echo $CHINWAG_NAME $CHINWAG_MEMBER $CHINWAG_EVENT >> {}; test $CHINWAG_EVENT != member.stopped",
         told.display()
     );
     let founds = ["--init", "home", "--invite-to", invite.to_str().unwrap(), "--on-member", &line];
@@ -233,9 +233,9 @@ async fn a_command_is_run_for_each_event_of_a_member() {
     let beta = Service::start(&ground, "beta", &joins, &[]);
     says("alpha beta member.alive\nalpha beta member.alive\n").await;
     beta.stop().await;
-    alpha.logs("hook.failed of=member.left why=\"exit status: 1\"").await;
+    alpha.logs("hook.failed of=member.stopped why=\"exit status: 1\"").await;
     let all = std::fs::read_to_string(&told).unwrap();
-    assert!(all.ends_with("alpha beta member.left\n"), "{all}");
+    assert!(all.ends_with("alpha beta member.stopped\n"), "{all}");
     alpha.stop().await;
 }
 

@@ -56,7 +56,7 @@ fn is_over(evidence: &[Clue]) -> bool {
 /// since then explain nothing.
 fn latest_incident(evidence: &[Clue]) -> &[Clue] {
     let is_verdict = |clue: &Clue| {
-        matches!(clue.what, ClueKind::Accused { .. } | ClueKind::GivenUp { .. } | ClueKind::Left)
+        matches!(clue.what, ClueKind::Accused { .. } | ClueKind::GivenUp { .. } | ClueKind::Stopped)
     };
     let last = evidence.iter().rposition(is_verdict);
     let last = last.or_else(|| evidence.iter().rposition(|clue| !is_recovery(clue))).unwrap_or(0);
@@ -105,8 +105,8 @@ pub(crate) fn conclusion(explained: &Explained) -> String {
     let is_offline = problems.iter().any(|problem| problem.kind == "offline");
     match member.state {
         _ if member.is_self => format!("{name} is the daemon that answers."),
-        MemberState::Left => {
-            format!("{name} has left: its daemon was ended with `chinwag leave`, Ctrl-C or SIGTERM.")
+        MemberState::Stopped => {
+            format!("{name} has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.")
         }
         _ if is_offline => {
             let last =
@@ -199,7 +199,7 @@ pub(crate) fn words(what: &ClueKind) -> String {
         ClueKind::Answered => "answered".into(),
         ClueKind::Alive { incarnation } => format!("confirmed that it is alive (incarnation {incarnation})"),
         ClueKind::Vouched => "other members report it alive".into(),
-        ClueKind::Left => "left".into(),
+        ClueKind::Stopped => "stopped".into(),
         _ => "unknown evidence; is this program older than the daemon?".into(),
     }
 }

@@ -38,8 +38,8 @@ enum StateName {
     Suspect,
     /// It does not answer, and neither do others reach it.
     Down,
-    /// It has left the overlay.
-    Left,
+    /// Its daemon was shut down. It is still a member.
+    Stopped,
 }
 
 impl From<MemberState> for StateName {
@@ -48,7 +48,7 @@ impl From<MemberState> for StateName {
             MemberState::Alive => StateName::Alive,
             MemberState::Suspect => StateName::Suspect,
             MemberState::Down => StateName::Down,
-            MemberState::Left => StateName::Left,
+            MemberState::Stopped => StateName::Stopped,
         }
     }
 }
@@ -117,7 +117,7 @@ impl MembersArgs {
             Member { state: MemberState::Alive, health: None, .. } => None,
             Member { state: MemberState::Alive | MemberState::Suspect, .. } => Some(Tone::Warning),
             Member { state: MemberState::Down, .. } => Some(Tone::Bad),
-            Member { state: MemberState::Left, .. } => Some(Tone::Faint),
+            Member { state: MemberState::Stopped, .. } => Some(Tone::Faint),
         })?;
         for note in members.members.iter().filter_map(note) {
             context.out.say(&note)?;

@@ -44,8 +44,8 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     let counts = &status.members;
     let mut members =
         format!("members  {} alive · {} suspect · {} down", counts.alive, counts.suspect, counts.down);
-    if counts.left > 0 {
-        members += &format!(" · {} left", counts.left);
+    if counts.stopped > 0 {
+        members += &format!(" · {} stopped", counts.stopped);
     }
     if let Some(phi) = &status.phi_highest {
         members +=

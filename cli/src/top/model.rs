@@ -230,7 +230,7 @@ impl Model {
         match member.state {
             MemberState::Suspect => Mark::suspect(phi),
             MemberState::Down => Mark::DOWN,
-            MemberState::Left => Mark::LEFT,
+            MemberState::Stopped => Mark::STOPPED,
             MemberState::Alive => match recorded {
                 Some(mark) if (Mark::INDIRECT..Mark::suspect(0.0)).contains(&mark) => mark,
                 _ if member.is_self || member.heard_ms.is_some() => Mark::IN_SYNC,
@@ -268,7 +268,7 @@ impl Model {
         }
         let (from, until) = (self.end().saturating_sub(SPAN_S - 1), self.end() + 1);
         let is_calm = |row: &Row<'_>| {
-            let is_well = |mark: Mark| mark.kind() != MarkKind::Left && mark <= Mark::IN_SYNC;
+            let is_well = |mark: Mark| mark.kind() != MarkKind::Stopped && mark <= Mark::IN_SYNC;
             let was_well = || (from..until).all(|second| is_well(self.timeline.mark(row.recorded, second)));
             !row.member.is_self && is_well(row.mark) && (row.recorded.is_none() || was_well())
         };

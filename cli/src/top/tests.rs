@@ -53,7 +53,7 @@ fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
     let status = json!({
         "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "version": "0.1.0",
         "overlay": {"name": "home", "id": "555996697583af831e1b6a46084b85e5"},
-        "protocol": 1, "uptime_ms": 1, "healthy": true, "members": {"alive": 6, "suspect": 0, "down": 0, "left": 0},
+        "protocol": 1, "uptime_ms": 1, "healthy": true, "members": {"alive": 6, "suspect": 0, "down": 0, "stopped": 0},
         "keys": 14, "digest": "00000000000000000000000000000000", "in_step": {"peers": 5, "of": 5},
         "gossip": {"queue": 0, "queue_max": 1, "in_bytes_per_s": 1_229.0, "out_bytes_per_s": 1_127.0},
         "addresses": [], "socket": "s", "data": "d",
@@ -93,7 +93,7 @@ fn troubled() -> Answers {
             json!({"state": "down", "heard_ms": 31_000, "phi": null}),
             marks(&[down(463..525), down(0..25), suspect(25..31)]),
         ),
-        ("bob", json!({"heard_ms": 10}), marks(&[(Mark::LEFT, 765..860)])),
+        ("bob", json!({"heard_ms": 10}), marks(&[(Mark::STOPPED, 765..860)])),
         (
             "nas",
             json!({"state": "suspect", "phi": 4.9, "heard_ms": 10_000, "behind": 16, "down_in_ms": 6_100}),

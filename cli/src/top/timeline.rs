@@ -161,7 +161,7 @@ impl Timeline {
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
             MarkKind::Silent | MarkKind::Suspect | MarkKind::Down => Some(MarkKind::Down),
-            MarkKind::Left | MarkKind::Behind => Some(kind),
+            MarkKind::Stopped | MarkKind::Behind => Some(kind),
             MarkKind::Blank | MarkKind::Indirect | MarkKind::InSync => None,
         };
         let mut found: Vec<Incident> = Vec::new();

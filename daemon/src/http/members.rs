@@ -127,7 +127,7 @@ const fn state(state: Standing) -> MemberState {
         Standing::Alive => MemberState::Alive,
         Standing::Suspect => MemberState::Suspect,
         Standing::Down => MemberState::Down,
-        Standing::Left => MemberState::Left,
+        Standing::Stopped => MemberState::Stopped,
     }
 }
 
@@ -174,7 +174,7 @@ pub(super) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
                 ReachMember { name: observer.name(&member.id), id: member.id, state: state(member.state) };
             match member.state {
                 // It answers no more.
-                Standing::Left => {}
+                Standing::Stopped => {}
                 _ if reached.asked.contains(&member.id) => missing.push(shown),
                 Standing::Down => down.push(shown),
                 // It came after the call.
@@ -259,7 +259,7 @@ fn clue(observer: &Observer, now: Moment, noted: &Noted) -> Clue {
         Evidence::Answered => ClueKind::Answered,
         Evidence::Alive(incarnation) => ClueKind::Alive { incarnation: incarnation.get() },
         Evidence::Vouched => ClueKind::Vouched,
-        Evidence::Left => ClueKind::Left,
+        Evidence::Stopped => ClueKind::Stopped,
     };
     Clue { first_ms: ago(noted.first), last_ms: ago(noted.last), times: noted.times, what }
 }

@@ -75,7 +75,7 @@ fn of_health(registry: &mut Registry, troubles: &[&str]) {
 fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Moment) {
     let membership = node.membership();
     let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| Labelled::default());
-    for state in ["alive", "suspect", "down", "left"] {
+    for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }
     let standings = standings(node);
@@ -89,7 +89,7 @@ fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Mo
             continue;
         }
         // These two stay while a member is down, so that an alert can name it.
-        if member.state != Standing::Left {
+        if member.state != Standing::Stopped {
             up.get_or_create(&label).set(f64::from(u8::from(member.state.is_present())));
             if let Some(heard) = member.heard {
                 silence.get_or_create(&label).set(heard.as_secs_f64());

@@ -117,7 +117,7 @@ impl Seen {
                 Standing::Alive => members.alive += 1,
                 Standing::Suspect => members.suspect += 1,
                 Standing::Down => members.down += 1,
-                Standing::Left => members.left += 1,
+                Standing::Stopped => members.stopped += 1,
             }
             if member.id == me || !member.state.is_present() {
                 continue;

@@ -91,7 +91,7 @@ async fn can_wait_for(engine: &Engine, wanted: u64) -> Result<(), Failure> {
     let members = engine
         .look(|node, _, now| {
             let members = node.membership().members(now);
-            members.filter(|member| member.state != chinwag_membership::State::Left).count() as u64
+            members.filter(|member| member.state != chinwag_membership::State::Stopped).count() as u64
         })
         .await?;
     if wanted <= members {

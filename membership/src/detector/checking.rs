@@ -34,7 +34,7 @@ pub(crate) struct Held {
 impl Context<'_> {
     /// Whether we can probe this member ourselves before accepting a claim that it is down.
     pub(crate) fn may_check(&self, subject: &NodeId) -> bool {
-        self.mesh.is_connected(subject) && self.view.is_present(subject) && !self.me.has_left()
+        self.mesh.is_connected(subject) && self.view.is_present(subject) && !self.me.has_stopped()
     }
 }
 

@@ -104,7 +104,7 @@ impl Detector {
     /// Opens an investigation, unless one is open, the subject isn't present, or the limit is reached.
     pub(super) fn open(&mut self, cx: &Context, fx: &mut Effects, subject: NodeId, new: Investigation) {
         let is_open = self.investigations.contains_key(&subject);
-        let is_worth_it = cx.view.is_present(&subject) && !cx.me.has_left();
+        let is_worth_it = cx.view.is_present(&subject) && !cx.me.has_stopped();
         if is_worth_it && !is_open && self.investigations.len() < INVESTIGATIONS_MAX {
             let observers = cx.observers_to_ask(&subject);
             self.investigations.insert(subject, Investigation { observers, ..new });

@@ -31,7 +31,7 @@ impl Detector {
         if subject == cx.me.id() {
             return answer(Found::Life);
         }
-        let known = cx.view.get(&subject).is_some_and(|entry| entry.version.state != State::Left);
+        let known = cx.view.get(&subject).is_some_and(|entry| entry.version.state != State::Stopped);
         let waiting: usize = self.verifications.values().map(Vec::len).sum();
         // After a stall of our own, a missing ack is inconclusive.
         let is_dazed = self.is_dazed(cx.now, cx.config);

@@ -108,20 +108,20 @@ fn an_unheard_member_does_not_return_with_an_older_record() {
 fn a_goodbye_survives_a_restart() {
     let mut network = impatient(1, 3);
     for n in [1, 2] {
-        network.handle(n, Input::Leave);
+        network.handle(n, Input::Stop);
         network.run(s(3));
         network.kill(n);
     }
     network.kill(0);
     network.events.clear();
     network.restart(0, 0);
-    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Left)), "{}", network.describe());
+    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "{}", network.describe());
     let frames = network.frames;
     network.run(s(300));
     assert_eq!(network.frames, frames);
     assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
     network.tell(0, 2, Update::Record(record(1, 1, 1)));
-    assert_eq!(network.state(0, 1), Some(State::Left), "old news does not bring it back");
+    assert_eq!(network.state(0, 1), Some(State::Stopped), "old news does not bring it back");
     network.run(s(400));
     assert!([1, 2].iter().all(|&n| network.state(0, n).is_none()));
     assert!(network.nodes[0].book.is_empty(), "in time it is forgotten");
@@ -239,7 +239,7 @@ fn a_members_page_is_written_once_a_second_and_ends_with_its_last_record() {
     now += s(2);
     // The last record before the process exits.
     (303..=305).for_each(|incarnation| say(&mut alone, now, incarnation));
-    alone.handle(now, Input::Leave);
+    alone.handle(now, Input::Stop);
     run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));
     let [rest @ .., (_, last), (_, 0)] = &pages[..] else { panic!("{pages:?}") };
     assert_eq!(*last, 305);

@@ -133,15 +133,15 @@ fn with_two_members_a_long_stop_is_no_death() {
 fn a_goodbye_is_heard_by_all() {
     for seed in 0..10 {
         let mut network = Network::grown(Profile::Lan, seed, 5, s(10));
-        network.handle(2, Input::Leave);
+        network.handle(2, Input::Stop);
         let took =
-            network.wait_for(s(1), |n| n.running().iter().all(|&a| n.state(a, 2) == Some(State::Left)));
+            network.wait_for(s(1), |n| n.running().iter().all(|&a| n.state(a, 2) == Some(State::Stopped)));
         assert!(took < ms(500), "{took:?}");
         network.wait_for(s(1), |n| n.nodes[2].departed.is_some());
         network.kill(2);
         network.run(s(30));
         assert!(network.accusations(2).is_empty(), "leaving is no failure");
-        assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(State::Left)));
+        assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(State::Stopped)));
     }
 }
 

@@ -76,10 +76,10 @@ fn a_returning_member_receives_the_order() {
 fn a_member_that_left_can_be_forgotten_early() {
     let mut network = grown(2, 3);
     let gone = network.id(2);
-    network.handle(2, Input::Leave);
+    network.handle(2, Input::Stop);
     network.run(s(3));
     network.kill(2);
-    assert_eq!(network.state(1, 2), Some(State::Left));
+    assert_eq!(network.state(1, 2), Some(State::Stopped));
     assert_eq!(forget(&mut network, 0, gone), Ok(()));
     network.run(s(2));
     assert!([0, 1].iter().all(|&n| network.state(n, 2).is_none()));

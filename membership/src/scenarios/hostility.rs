@@ -53,7 +53,7 @@ fn only_a_members_own_record_is_accepted() {
     let elsewhere = Record::sign_statement(&keypair(9), foreign, elsewhere);
     assert_eq!(refusal(&mut network, elsewhere), Some(RecordError::Foreign));
 
-    let farewell = Statement { standing: Standing::Left, ..statement(2, 1, 9) };
+    let farewell = Statement { standing: Standing::Stopped, ..statement(2, 1, 9) };
     let retired = Record::sign_statement(&keypair(0), grant(2), farewell);
     assert_eq!(refusal(&mut network, retired), Some(RecordError::Forged));
     assert_eq!(network.state(1, 2), Some(State::Alive));
@@ -102,7 +102,7 @@ fn ghosts_do_not_return() {
 #[test]
 fn news_of_an_unknown_dead_member_is_ignored() {
     let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
-    let left = Statement { standing: Standing::Left, ..statement(9, 1, 1) };
+    let left = Statement { standing: Standing::Stopped, ..statement(9, 1, 1) };
     network.tell(1, 0, Update::Record(Arc::new(Record::sign_statement(&keypair(9), grant(9), left))));
     let version =
         Version { generation: Generation::new(1), incarnation: Incarnation::new(1), state: State::Down };
@@ -145,7 +145,7 @@ fn estimated_weights_bound_what_is_encoded() {
         ..statement(2, u64::MAX, INCARNATION_MAX)
     };
     let record = Arc::new(Record::sign_statement(&keypair(2), longest, statement));
-    let version = Version { state: State::Left, ..record.version() };
+    let version = Version { state: State::Stopped, ..record.version() };
     let id = record.id();
     let claim = Claim {
         id,
@@ -222,7 +222,7 @@ fn any_version() -> impl Strategy<Value = Version> {
         |(g, i, s)| Version {
             generation: Generation::new(g),
             incarnation: Incarnation::new(i),
-            state: [State::Alive, State::Suspect, State::Down, State::Left][s],
+            state: [State::Alive, State::Suspect, State::Down, State::Stopped][s],
         },
     )
 }
@@ -232,7 +232,7 @@ fn any_update() -> impl Strategy<Value = Update> {
         (0usize..6, any_version(), any::<u32>(), 0usize..6).prop_map(|(n, v, stall, signer)| {
             let statement = Statement {
                 incarnation: v.incarnation,
-                standing: if v.state == State::Left { Standing::Left } else { Standing::Alive },
+                standing: if v.state == State::Stopped { Standing::Stopped } else { Standing::Alive },
                 stall_mean_ms: stall,
                 ..statement(n, v.generation.get(), 0)
             };

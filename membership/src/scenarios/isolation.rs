@@ -56,7 +56,7 @@ fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
     let mut killed = grown(4);
     (1..4).for_each(|n| killed.kill(n));
     let mut left = grown(4);
-    (1..4).for_each(|n| left.handle(n, Input::Leave));
+    (1..4).for_each(|n| left.handle(n, Input::Stop));
     for network in [&mut killed, &mut left] {
         for _ in 0..100 {
             network.run(ms(200));

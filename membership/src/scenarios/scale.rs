@@ -156,7 +156,7 @@ fn a_mesh_is_full_again_when_few_are_left() {
     network.config.mesh_max = 16;
     let mut network = network.grow(24, s(30));
     assert!(network.running().iter().all(|n| network.membership(*n).connected().count() < 23));
-    (12..24).for_each(|n| network.handle(n, Input::Leave));
+    (12..24).for_each(|n| network.handle(n, Input::Stop));
     network.run(s(30));
     assert!((0..12).all(|n| network.membership(n).connected().count() >= 11));
 }

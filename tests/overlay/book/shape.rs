@@ -35,7 +35,7 @@ const SHAPES: [(&str, &str); 36] = [
     (r"\b[0-9a-f]{32,}\b", "<hex>"),
     // A row of `members` after the name. What is not measured yet is a dash.
     (
-        r"\b(alive|suspect|down|left)( \?)? (–|\d+\.\d) \d+ (–|<time>) (–|<time>) (–|\d+) (–|<digest>) (–|<address>)$",
+        r"\b(alive|suspect|down|stopped)( \?)? (–|\d+\.\d) \d+ (–|<time>) (–|<time>) (–|\d+) (–|<digest>) (–|<address>)$",
         "$1$2 <measured>",
     ),
     (r"φ \d+(\.\d)?", "φ <number>"),

@@ -96,7 +96,7 @@ impl Reader<'_> {
             "member.alive" => self.believed(row, State::Alive)?,
             "member.suspect" => self.believed(row, State::Suspect)?,
             "member.down" => self.believed(row, State::Down)?,
-            "member.left" => self.believed(row, State::Left)?,
+            "member.stopped" => self.believed(row, State::Stopped)?,
             "member.reaped" => Fact::Reaped { host: self.host, about: (self.host_of)(row.field("name"))? },
             "write.applied" => Fact::Applied {
                 host: self.host,

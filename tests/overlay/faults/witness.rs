@@ -161,7 +161,7 @@ impl Witness {
                 MemberState::Alive => State::Alive,
                 MemberState::Suspect => State::Suspect,
                 MemberState::Down => State::Down,
-                MemberState::Left => State::Left,
+                MemberState::Stopped => State::Stopped,
             });
             self.sees(Fact::Believes { host: at, about: Host(about as u32), state });
         }

@@ -290,7 +290,7 @@ impl World {
             }
             Step::Leave => {
                 self.left = true;
-                self.handle(Membership::Leave);
+                self.handle(Membership::Stop);
             }
         }
     }
@@ -317,7 +317,7 @@ impl World {
     }
 
     fn record(&mut self, n: u8, generation: u8, incarnation: u8, how: u8) {
-        let standing = if how & 1 == 0 { Standing::Alive } else { Standing::Left };
+        let standing = if how & 1 == 0 { Standing::Alive } else { Standing::Stopped };
         let record = samples::record(n, generation.into(), incarnation.into(), standing).into();
         let (lane, message) = if how & 2 == 0 {
             let digest = samples::digest(how);
@@ -491,7 +491,7 @@ impl World {
         assert!(members.iter().all(|member| member.phi.is_finite()));
         let me = members.iter().find(|member| member.id == samples::id(ME)).expect("a node knows itself");
         let expected =
-            if self.left { chinwag_membership::State::Left } else { chinwag_membership::State::Alive };
+            if self.left { chinwag_membership::State::Stopped } else { chinwag_membership::State::Alive };
         assert_eq!(me.state, expected, "nobody talks a node into its own death");
     }
 }

@@ -32,7 +32,7 @@ impl Papers {
         let overlay = OverlayId::of_root(&root.id());
         let mut papers = Papers { overlay, grant, subject, liar, verified: BTreeMap::new() };
         for (generation, incarnation) in (1..=3).flat_map(|g| (1..=8).map(move |i| (g, i))) {
-            for (state, signer) in [State::Alive, State::Left]
+            for (state, signer) in [State::Alive, State::Stopped]
                 .into_iter()
                 .flat_map(|state| [Signer::Subject, Signer::Liar].map(|signer| (state, signer)))
             {
@@ -56,7 +56,7 @@ impl Papers {
             id: self.subject.id(),
             generation: version.generation,
             incarnation: version.incarnation,
-            standing: if version.state == State::Left { Standing::Left } else { Standing::Alive },
+            standing: if version.state == State::Stopped { Standing::Stopped } else { Standing::Alive },
             name: "subject".parse().expect("a name, because it is a short word"),
             addresses: Vec::new(),
             tags: BTreeMap::new(),

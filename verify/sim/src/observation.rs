@@ -274,8 +274,8 @@ pub enum Stop {
     Killed,
     /// Its host lost power and answers nothing.
     PowerCut,
-    /// It left the overlay.
-    Left,
+    /// It was shut down, and said goodbye.
+    Clean,
 }
 
 /// How a disk was damaged.

@@ -160,7 +160,7 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
                 format!("{} is down, by {}, phi {phi:.1}{how}", name(world, id), name(world, by))
             }
             M::Tagged { id, tags, .. } => format!("{} has the tags {tags:?}", name(world, id)),
-            M::Left { id, .. } => format!("{} has left", name(world, id)),
+            M::Stopped { id, .. } => format!("{} has stopped", name(world, id)),
             M::Reaped { id, .. } => format!("forgets {}", name(world, id)),
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
@@ -200,7 +200,7 @@ pub(crate) fn of_fact(fact: &Fact) -> Option<String> {
         Fact::Started { host } => format!("-- {host} starts"),
         Fact::Stopped { host, how: Stop::Killed } => format!("-- {host} is killed"),
         Fact::Stopped { host, how: Stop::PowerCut } => format!("-- {host} loses its power"),
-        Fact::Stopped { host, how: Stop::Left } => format!("-- {host} ends"),
+        Fact::Stopped { host, how: Stop::Clean } => format!("-- {host} ends"),
         Fact::Paused { host } => format!("-- {host} is stopped"),
         Fact::Resumed { host } => format!("-- {host} goes on"),
         Fact::Damaged { host, how, lost } => {

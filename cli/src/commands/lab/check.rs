@@ -303,7 +303,7 @@ impl Check<'_> {
         let begun = Instant::now();
         let name = self.lab.children[leaver].name().to_owned();
         self.lab.children[leaver].client()?.leave().await?;
-        self.until(&name, |state| state == MemberState::Left, "see that it left").await?;
+        self.until(&name, |state| state == MemberState::Stopped, "see that it left").await?;
         let took = begun.elapsed();
         if !self.lab.children[leaver].wait_until_ended(begun + STEP_TIMEOUT).await {
             return Err(Failure::new(Kind::CheckFailed, format!("{name} left but did not end")).into());

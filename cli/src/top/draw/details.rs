@@ -37,7 +37,7 @@ pub(super) fn why(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
         MemberState::Alive => format!("{name} is alive."),
         MemberState::Suspect => format!("{name} is suspected."),
         MemberState::Down => format!("{name} is down."),
-        MemberState::Left => format!("{name} has left."),
+        MemberState::Stopped => format!("{name} has stopped."),
     };
     let rest = conclusion(explained);
     // The conclusion begins with the same words.

@@ -207,7 +207,7 @@ fn member(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, row: &R
     }
     if columns.more > 0 {
         let x = columns.heard_x() + columns.heard;
-        let answers = !matches!(row.mark.kind(), MarkKind::Down | MarkKind::Suspect | MarkKind::Left);
+        let answers = !matches!(row.mark.kind(), MarkKind::Down | MarkKind::Suspect | MarkKind::Stopped);
         pen.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
         let phi = row.member.phi.map_or(UNKNOWN.into(), |phi| format!("{phi:.1}"));
         pen.put_right(x + 8, y, 6, phi);
@@ -333,8 +333,10 @@ fn happened(model: &Model, incident: &Incident) -> String {
     match (incident.kind, incident.until.is_some()) {
         (MarkKind::Silent, false) => format!("{} can't hear {who}", short(&model.status.name)),
         (MarkKind::Silent, true) => format!("{} couldn't hear {who}", short(&model.status.name)),
-        (MarkKind::Left, true) => format!("{who} had left"),
-        (MarkKind::Left, false) => format!("{who} {} left", if names.len() == 1 { "has" } else { "have" }),
+        (MarkKind::Stopped, true) => format!("{who} had stopped"),
+        (MarkKind::Stopped, false) => {
+            format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })
+        }
         (kind, _) => format!("{who} {are} {}", kind.name()),
     }
 }

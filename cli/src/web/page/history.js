@@ -3,7 +3,7 @@
 /** The states, from the least to the most severe. `from` is the first byte; `height` is the part of a full bar. */
 const STATES = [
   { kind: "blank", from: 0x00, height: 0, words: "nothing recorded" },
-  { kind: "left", from: 0x10, height: 0.08, words: "left" },
+  { kind: "stopped", from: 0x10, height: 0.08, words: "stopped" },
   { kind: "indirect", from: 0x20, height: 1, words: "alive, as others say" },
   { kind: "sync", from: 0x30, height: 1, words: "in sync" },
   { kind: "behind", from: 0x31, height: 0.78, words: "behind" },
@@ -150,7 +150,7 @@ export function runs(series, row, from, until, steps = 1) {
   return out;
 }
 
-const FAULTS = ["left", "silent", "suspect", "down"];
+const FAULTS = ["stopped", "silent", "suspect", "down"];
 /** The only fault that the observer sees of itself: it did not run. */
 const OWN_FAULTS = ["blank"];
 /** A shorter lag than this many steps is a burst of writes, not news. */

@@ -36,7 +36,7 @@ const CLUE = {
   answered: () => "answered",
   alive: ({ incarnation }) => `confirmed that it is alive (incarnation ${incarnation})`,
   vouched: () => "other members report it alive",
-  left: () => "left",
+  stopped: () => "stopped",
 };
 
 /** Clues, newest first. What several members found out about one ping is one line. */
@@ -141,7 +141,7 @@ function conclusion(page, member, mark) {
   const { kind, words } = stateOf(mark);
   const said = {
     blank: page.at == null ? `${name} is new here.` : `There is no record of ${name}.`,
-    left: `${name} ${page.at == null ? "has" : "had"} left.`,
+    stopped: `${name} ${page.at == null ? "has" : "had"} stopped.`,
     behind: `${name} ${is} behind${page.at == null && member.behind ? ` by ${count(member.behind, "write")}` : ""}.`,
     silent: `${page.history.name} ${page.at == null ? "can't" : "couldn't"} hear ${name}.`,
   };

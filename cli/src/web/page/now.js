@@ -14,7 +14,7 @@ const WRITES_KEPT = 256;
 function story({ names: all, kind }, open) {
   const [is, has, was] = all.length === 1 ? ["is", "has", "was"] : ["are", "have", "were"];
   if (kind === "blank") return `${names(all)} did not run`;
-  if (kind === "left") return `${names(all)} ${open ? `${has} left` : "left"}`;
+  if (kind === "stopped") return `${names(all)} ${open ? `${has} stopped` : "stopped"}`;
   return `${names(all)} ${open ? is : was} ${state(kind).words}`;
 }
 

@@ -11,7 +11,7 @@ const LATELY = 60;
 const ROWS_MAX = 24;
 /** Steps that a column may have. It is at least two pixels wide. */
 const STEPS = [1, 2, 3, 5, 6, 10, 15, 30, 60];
-const LEGEND = ["sync", "indirect", "behind", "silent", "suspect", "down", "left", "blank"];
+const LEGEND = ["sync", "indirect", "behind", "silent", "suspect", "down", "stopped", "blank"];
 
 /** The spans of the strip: their lengths in seconds, and the distances that times may have on their axis. */
 const SPANS = {

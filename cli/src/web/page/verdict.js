@@ -72,7 +72,7 @@ class Sight {
     const kindOf = ({ mark, self }) => stateOf(mark || (self ? 0x30 : 0)).kind;
     const of = (...kinds) => view.members.filter((member) => kinds.includes(kindOf(member)));
     Object.assign(this, { view, tense, down: of("down"), suspect: of("suspect"), silent: of("silent") });
-    Object.assign(this, { behind: of("behind"), left: of("left"), agreed: of("sync", "indirect").length });
+    Object.assign(this, { behind: of("behind"), stopped: of("stopped"), agreed: of("sync", "indirect").length });
     this.all = this.agreed + this.down.length + this.suspect.length + this.silent.length + this.behind.length;
   }
 
@@ -84,15 +84,15 @@ class Sight {
   }
 
   alone() {
-    const { left, tense, view } = this;
+    const { stopped, tense, view } = this;
     const only = (what, line) => say(`${view.name} ${tense.is} the only ${what}.`, line, true);
-    if (!left.length)
+    if (!stopped.length)
       return only(
         "member",
         tense === PAST ? "" : "Type `chinwag invite` here, and what it prints on the other machine.",
       );
-    const names = left.length > NAMES_MAX ? `${left.length} members` : this.names(left);
-    return only("member running", `${names} ${tense.have[left.length > 1 ? 1 : 0]} left.`);
+    const names = stopped.length > NAMES_MAX ? `${stopped.length} members` : this.names(stopped);
+    return only("member running", `${names} ${tense.have[stopped.length > 1 ? 1 : 0]} stopped.`);
   }
 
   /** Members are down or suspected. */

@@ -11,7 +11,7 @@ export const names = (all) => (all.length > NAMES_MAX ? count(all.length, "membe
 
 /** The mark of a member now: its state by the member list, which is newer, with the detail of the last complete second. */
 export function markNow(member, recorded) {
-  const byState = { left: 0x10, suspect: 0x50, down: 0x60 }[member.state];
+  const byState = { stopped: 0x10, suspect: 0x50, down: 0x60 }[member.state];
   const isDetail = byState ? stateOf(recorded).kind === stateOf(byState).kind : recorded >= 0x20 && recorded < 0x50;
   if (isDetail) return recorded;
   return byState ?? (member.self || member.heard_ms != null ? 0x30 : 0x20);

@@ -118,7 +118,7 @@ impl Chinwag {
         let (id, belief) = match event {
             Event::Alive { id, .. } => (id, Belief::Alive),
             Event::Suspect { id, .. } => (id, Belief::Suspect),
-            Event::Down { id, .. } | Event::Left { id, .. } => (id, Belief::Down),
+            Event::Down { id, .. } | Event::Stopped { id, .. } => (id, Belief::Down),
             Event::Reaped { id, .. } => (id, Belief::Unknown),
             _ => return,
         };
@@ -305,7 +305,7 @@ mod tests {
                     None => Belief::Unknown,
                     Some(State::Alive) => Belief::Alive,
                     Some(State::Suspect) => Belief::Suspect,
-                    Some(State::Down | State::Left) => Belief::Down,
+                    Some(State::Down | State::Stopped) => Belief::Down,
                 };
                 assert_eq!(overlay.ledger.belief(by, of), shown, "{by} of {of}");
             }

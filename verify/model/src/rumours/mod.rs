@@ -231,7 +231,7 @@ impl<R: Rules> Model for Overlay<R> {
                 run.say(Version { incarnation: own.incarnation.next(), ..own });
             }
             Action::Leave => {
-                run.say(Version { incarnation: own.incarnation.next(), state: State::Left, ..own });
+                run.say(Version { incarnation: own.incarnation.next(), state: State::Stopped, ..own });
             }
             Action::Crash => {
                 run.subject.is_running = false;
@@ -287,7 +287,7 @@ impl<R: Rules> Model for Overlay<R> {
             }),
             Property::always(NOT_DRIVEN, |_, run: &Run| {
                 let own = run.subject.own;
-                let farewell = u64::from(own.state == State::Left);
+                let farewell = u64::from(own.state == State::Stopped);
                 let refuted = run.accused_incarnations(own.generation);
                 own.incarnation.get() <= 1 + u64::from(run.changes) + farewell + refuted
             }),

@@ -102,7 +102,9 @@ pub struct SuspectOverridesLeft;
 impl Rules for SuspectOverridesLeft {
     fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
         match known {
-            Known::Here(version) if version.state == State::Left && version.is_same_incarnation(&heard) => {
+            Known::Here(version)
+                if version.state == State::Stopped && version.is_same_incarnation(&heard) =>
+            {
                 OnClaim::Believe
             }
             _ => rumour::on_claim(known, heard),

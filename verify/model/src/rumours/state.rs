@@ -109,7 +109,7 @@ impl Run {
         let network = [
             Message::Record { version: own, signer: Signer::Subject },
             forged(version(1, 2, State::Alive)),
-            forged(version(1, 3, State::Left)),
+            forged(version(1, 3, State::Stopped)),
             Message::Claim(version(1, 3, State::Suspect)),
         ];
         Run {

@@ -154,7 +154,7 @@ impl CrashKnown {
     /// Closes a crash: the host runs again, or the run is over.
     fn close(&mut self, host: Host) {
         if let Some(crash) = self.crashes.remove(&host)
-            && crash.how != Stop::Left
+            && crash.how != Stop::Clean
         {
             self.detections.push(crash.detection);
         }
@@ -185,7 +185,7 @@ impl CrashKnown {
             // A suspicion changes nothing: a member that was alive still counts as present, one that was down by
             // silence alone doesn't.
             Some(State::Suspect) => {}
-            Some(State::Down | State::Left) | None => {
+            Some(State::Down | State::Stopped) | None => {
                 present.remove(host.index());
             }
         }
@@ -194,7 +194,7 @@ impl CrashKnown {
         match state {
             Some(State::Alive) => {}
             Some(State::Suspect) => detection.first_suspect = detection.first_suspect.or(Some(after)),
-            Some(State::Down | State::Left) | None => {
+            Some(State::Down | State::Stopped) | None => {
                 detection.first_down = detection.first_down.or(Some(after));
                 if crash.waiting.remove(host.index()) {
                     self.observers += 1;
@@ -314,11 +314,11 @@ mod tests {
 
     #[test]
     fn a_goodbye_is_known_too() {
-        let left = || (5000, Fact::Stopped { host: Host(2), how: Stop::Left });
+        let left = || (5000, Fact::Stopped { host: Host(2), how: Stop::Clean });
         let (checker, wrong) = check(vec![left(), (9000, Fact::Ended)]);
         assert_eq!((wrong.len(), checker.detections().len()), (1, 0));
         let known =
-            vec![(4900, believed(0, 2, State::Left)), left(), (5100, reaped(1, 2)), (9000, Fact::Ended)];
+            vec![(4900, believed(0, 2, State::Stopped)), left(), (5100, reaped(1, 2)), (9000, Fact::Ended)];
         assert_eq!(check(known).1.len(), 0);
     }
 
@@ -370,7 +370,7 @@ mod tests {
         assert_eq!(look(9000, 0, 2, Some(State::Alive)), 1);
         assert_eq!(look(9000, 0, 1, Some(State::Alive)), 0);
         assert_eq!(look(9000, 0, 1, Some(State::Suspect)), 0, "a question, not an answer");
-        for state in [None, Some(State::Down), Some(State::Left)] {
+        for state in [None, Some(State::Down), Some(State::Stopped)] {
             assert_eq!(look(9000, 0, 1, state), 1);
             assert_eq!(look(9000, 0, 0, state), 0, "of itself");
             assert_eq!(look(7000, 0, 1, state), 0, "before they have met");

@@ -77,7 +77,7 @@ impl Checker for FalseDeath {
                     ));
                 }
             }
-            State::Alive | State::Left => {}
+            State::Alive | State::Stopped => {}
         }
     }
 

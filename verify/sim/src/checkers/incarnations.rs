@@ -108,7 +108,7 @@ impl Belief {
 
     /// The belief to remember when this one follows `last`.
     fn after(mut self, last: &Belief) -> Belief {
-        let is_settled = matches!(self.state, State::Down | State::Left);
+        let is_settled = matches!(self.state, State::Down | State::Stopped);
         if self.version() == last.version() && last.unverified && !is_settled {
             self.unverified = true;
         }
@@ -151,7 +151,7 @@ mod tests {
             at_incarnation(State::Suspect, 1, false),
             at_incarnation(State::Down, 1, false),
             says(State::Alive, 2, 0),
-            believed_at(0, 1, State::Left, None),
+            believed_at(0, 1, State::Stopped, None),
             says(State::Alive, 3, 0),
         ];
         let mut checker = Incarnations::default();
@@ -179,7 +179,11 @@ mod tests {
             1
         );
         assert_eq!(
-            wrong([says(State::Alive, 1, 0), believed_at(0, 1, State::Left, None), says(State::Alive, 1, 0)]),
+            wrong([
+                says(State::Alive, 1, 0),
+                believed_at(0, 1, State::Stopped, None),
+                says(State::Alive, 1, 0)
+            ]),
             1
         );
     }

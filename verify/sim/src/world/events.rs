@@ -39,7 +39,7 @@ impl World {
                 self.count("verdicts");
                 self.believed(host, id, State::Down, None, Some(incarnation), unverified);
             }
-            E::Left { id, .. } => self.believed(host, id, State::Left, None, None, false),
+            E::Stopped { id, .. } => self.believed(host, id, State::Stopped, None, None, false),
             E::Reaped { id, by, .. } => {
                 if by.is_some() {
                     self.count("members_forgotten");

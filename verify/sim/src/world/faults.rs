@@ -22,7 +22,7 @@ impl World {
             Action::Put { host, record } => self.put(host, record),
             Action::Kill { host } => self.stop(host, Stop::Killed),
             Action::PowerCut { host } => self.stop(host, Stop::PowerCut),
-            Action::Leave { host } => self.give(host, chinwag_membership::Input::Leave),
+            Action::Leave { host } => self.give(host, chinwag_membership::Input::Stop),
             Action::Start { host, damage } => self.start(host, damage),
             Action::Snapshot { host } => self.machines[host.index()].disk.take_snapshot(),
             Action::Pause { host } => self.pause(host),
@@ -167,12 +167,12 @@ impl World {
         self.count(match how {
             Stop::Killed => "kills",
             Stop::PowerCut => "power_cuts",
-            Stop::Left => "leaves",
+            Stop::Clean => "leaves",
         });
         self.observe(Fact::Stopped { host, how });
         for link in links.into_values() {
             match (how, self.plan.network.transport) {
-                (Stop::Left, _) => self.tell_lost(link.connection, 1 - link.end, Lost::Closed),
+                (Stop::Clean, _) => self.tell_lost(link.connection, 1 - link.end, Lost::Closed),
                 (Stop::Killed, Transport::Tcp | Transport::Datagrams) => {
                     let reason = if self.rng.random_bool(0.5) { Lost::Reset } else { Lost::Closed };
                     self.tell_lost(link.connection, 1 - link.end, reason);

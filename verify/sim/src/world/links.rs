@@ -95,7 +95,7 @@ impl World {
                 self.machines[to.index()].inbox.push(Happening::Dialled { from, to, dial, attempt })
             }
             Run::Never | Run::Off(Stop::PowerCut) => again(self),
-            Run::Off(Stop::Killed | Stop::Left) => {
+            Run::Off(Stop::Killed | Stop::Clean) => {
                 if self.plan.network.transport != Transport::Quic {
                     let (life, at) = (self.machines[from.index()].life, self.now + self.latency(to, from));
                     let why = DialFailure::Refused;

@@ -341,7 +341,7 @@ impl World {
             }
             Happening::Gone(host, life) => {
                 if self.is_alive(host, life) {
-                    self.stop(host, Stop::Left);
+                    self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
                         // It was leaving when everything was mended; writes that only it held are lost.
                         self.give_up(host);
