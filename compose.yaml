@@ -18,7 +18,7 @@ x-daemon: &daemon
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   tmpfs: ["/run/chinwag:uid=10001,mode=0700"]
-  # The daemon leaves the overlay within two seconds.
+  # The daemon says goodbye and ends within two seconds.
   stop_grace_period: 5s
   healthcheck:
     test: [CMD, chinwag, status]

@@ -145,8 +145,8 @@ async fn demo() -> Outcome<()> {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     println!("ada and bob hold the same room: {}", history(&adas).await? == history(&bobs).await?);
-    bob.leave().await;
-    ada.leave().await;
+    bob.stop().await;
+    ada.stop().await;
     Ok(())
 }
 

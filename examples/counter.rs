@@ -36,10 +36,10 @@ async fn main() -> Outcome<()> {
     println!("together: 20 increments, and both count 20");
 
     // The partition: the two never run at the same time, so they can't exchange anything.
-    bob.leave().await;
+    bob.stop().await;
     increment(&ada, &visits, 300).await?;
     println!("bob is away: ada acknowledges 300, and counts {}", count(&ada, &visits).await?);
-    ada.leave().await;
+    ada.stop().await;
     let bob = common::start(dir, "bob", None).await?;
     increment(&bob, &visits, 200).await?;
     println!("ada is away: bob acknowledges 200, and counts {}", count(&bob, &visits).await?);
@@ -51,8 +51,8 @@ async fn main() -> Outcome<()> {
     println!("they meet: both count 520");
     println!("(it took {} ms, with the start of ada's daemon)", begun.elapsed().as_millis());
 
-    bob.leave().await;
-    ada.leave().await;
+    bob.stop().await;
+    ada.stop().await;
     Ok(())
 }
 

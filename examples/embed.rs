@@ -62,7 +62,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         other => return Err(format!("ada counts {other:?}").into()),
     }
 
-    bob.leave().await;
-    ada.leave().await;
+    bob.stop().await;
+    ada.stop().await;
     Ok(())
 }

@@ -52,8 +52,8 @@ async fn main() -> Outcome<()> {
     );
     println!("its name is {}", added.hash);
 
-    ada.leave().await;
-    println!("ada leaves");
+    ada.stop().await;
+    println!("ada stops");
     let mut read = Vec::new();
     let written = file::cat(&bobs, added.hash, &mut read, false, None, |_, _| {}).await?;
     println!("bob reads {} bytes by that name, and they are ada's: {}", written.bytes, read == bytes);
@@ -64,8 +64,8 @@ async fn main() -> Outcome<()> {
     let other = add(&cleos, &read).await?;
     println!("one byte more, and the name is the same: {}", other.hash == added.hash);
 
-    cleo.leave().await;
-    bob.leave().await;
+    cleo.stop().await;
+    bob.stop().await;
     Ok(())
 }
 

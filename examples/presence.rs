@@ -59,9 +59,9 @@ fn main() -> Outcome<()> {
     println!("(and {} ms to be sure)", crashed.elapsed().as_millis());
 
     println!("cleo leaves");
-    cleo_runs.block_on(cleo.leave());
+    cleo_runs.block_on(cleo.stop());
     ada_runs.block_on(show(&clients[0], 1))?;
-    ada_runs.block_on(ada.leave());
+    ada_runs.block_on(ada.stop());
     Ok(())
 }
 

@@ -31,8 +31,6 @@ pub struct CheckedStore {
     pub cell_rows: u64,
     /// Rows beside the cells: clock, notes and the like, each twice.
     pub checkpoint_rows: u64,
-    /// Rows of the address book.
-    pub member_rows: u64,
     /// Rows with invites.
     pub invite_rows: u64,
     /// Rows that were found damaged at earlier starts and are kept apart.

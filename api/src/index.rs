@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, path, what follows the path, and what it does.
-const ENDPOINTS: [(&str, &str, &str, &str); 42] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 41] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -53,7 +53,6 @@ const ENDPOINTS: [(&str, &str, &str, &str); 42] = [
     ("POST", paths::INVITE, "", "makes an invite"),
     ("POST", paths::JOIN, "", "joins an overlay"),
     ("POST", paths::LEAVE, "", "leaves the overlay, and ends the daemon"),
-    ("POST", paths::FORGET, "", "forgets a member that is gone"),
     ("GET", paths::GRANTS, "", "lists the rights of the members"),
     ("POST", paths::GRANTS, "", "gives a member another grant"),
     ("POST", paths::EVICT, "", "puts a member out for good"),

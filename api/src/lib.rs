@@ -37,7 +37,6 @@
 //! | `GET /v1/check?blobs` | [`Check`] |
 //! | `POST /v1/compact` | [`Compacted`] |
 //! | `POST /v1/snapshot` | [`SnapshotTaken`] |
-//! | `POST /v1/forget` [`ForgetRequest`] | [`Forgotten`] |
 //! | `GET /v1/grants` | [`Grants`] |
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
@@ -66,7 +65,6 @@ pub mod event;
 pub mod explain;
 pub mod export;
 pub mod failure;
-pub mod forget;
 pub mod grants;
 pub mod history;
 pub mod index;
@@ -106,7 +104,6 @@ pub use doctor::{Doctor, Finding, Verdict};
 pub use event::{Change, NodeEvent, Position, Ready, Reset, WatchQuery, Watched, What};
 pub use explain::{Clue, ClueKind, Explained};
 pub use failure::{Exit, Failure, Kind};
-pub use forget::{ForgetRequest, Forgotten};
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,

@@ -47,8 +47,6 @@ pub const STOP: &str = "/v1/stop";
 pub const DOCTOR: &str = "/v1/doctor";
 /// `GET`: [`Check`](crate::Check).
 pub const CHECK: &str = "/v1/check";
-/// `POST`: [`Forgotten`](crate::Forgotten).
-pub const FORGET: &str = "/v1/forget";
 /// `GET`: [`Grants`](crate::Grants). `POST`: [`GrantRow`](crate::GrantRow).
 pub const GRANTS: &str = "/v1/grants";
 /// `POST`: [`Evicted`](crate::Evicted).

@@ -84,7 +84,6 @@ schemas! {
     crate::Doctor => "chinwag.doctor/1",
     crate::Diff => "chinwag.diff/1",
     crate::Evicted => "chinwag.evicted/1",
-    crate::Forgotten => "chinwag.forgotten/1",
     crate::GrantRow => "chinwag.grant/1",
     crate::Grants => "chinwag.grants/1",
     crate::Trace => "chinwag.trace/1",

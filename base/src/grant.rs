@@ -177,7 +177,7 @@ impl Grant {
     }
 }
 
-/// A signed statement that a node is out of the overlay for good.
+/// A signed statement that a node is out of the overlay for good. Its signer is an admin, the root, or the node itself: a *leave*.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Eviction {
     node: NodeId,
@@ -205,6 +205,18 @@ impl Eviction {
         }
         let signature = admin.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
         Ok(Eviction { node, name, at, by: own, signature })
+    }
+
+    /// The leave of the node that has `keypair` and the grant `own`. It voids nothing that the node has signed as an admin.
+    pub fn leave(keypair: &Keypair, own: Grant, name: Name, at: WallTime) -> Self {
+        let node = keypair.id();
+        let signature = keypair.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
+        Eviction { node, name, at, by: own, signature }
+    }
+
+    /// Whether the node has signed this itself.
+    pub fn is_leave(&self) -> bool {
+        self.signer() == self.node
     }
 
     /// An eviction signed by the overlay's root key, which counts for every node.
@@ -248,7 +260,7 @@ impl Eviction {
         self.by.admins().filter(|admin| *admin != self.by.root)
     }
 
-    /// Verifies that an admin of `overlay`, or its root key, has signed this.
+    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.
@@ -256,7 +268,8 @@ impl Eviction {
         let signer = self.signer();
         let is_signed =
             || signer.verify(&Self::signed_bytes(overlay, self.node, &self.name, self.at), &self.signature);
-        if self.by.verify(overlay, signer)? != Role::Admin || !is_signed() {
+        let may_sign = self.by.verify(overlay, signer)? == Role::Admin || self.is_leave();
+        if !may_sign || !is_signed() {
             return Err(GrantError::Forged);
         }
         Ok(())

@@ -112,6 +112,12 @@ pub const RANK_MAX: usize = 8;
 pub const AHEAD_MAX: u64 = 1 << 31;
 /// Evictions, and grants that replace those of an evicted admin: one for each member, and as many evictions.
 pub const ROLL_NOTICES_MAX: usize = 2 * MEMBERS_MAX;
+/// Leaves in the roll. Invites are refused at half as many, so the leave of every member still fits.
+pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
+/// Records of former members, which are kept for their names and in case a grant admits them again.
+pub const FORMER_MEMBERS_MAX: usize = ROLL_NOTICES_MAX + LEAVES_MAX;
+/// The members file, with the largest records and notices that the bounds above admit: each has less than 4 KiB.
+pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 4_096;
 /// Notices of the roll in one frame. Each takes up to nine signatures to check, and the driver checks them.
 pub const NOTICES_PER_FRAME_MAX: usize = 64;
 /// Verified records shared by the nodes of one process, so that each is checked and stored once: per member the latest
@@ -150,8 +156,6 @@ pub const TAG_BYTES_MAX: usize = 64;
 /// Maximum increase of a member's incarnation in one update; larger steps are refused, so that no peer can exhaust the
 /// range.
 pub const INCARNATION_STEP_MAX: u64 = 1 << 16;
-/// Orders to forget a member, kept for three days and sent to every new peer: 100 KiB. Only admins can create them.
-pub const FORGOTTEN_MAX: usize = 256;
 /// Updates in one frame of news or view exchange; the frame size limits it further.
 pub const UPDATES_PER_FRAME_MAX: usize = 1_024;
 /// Concurrent investigations of one node.

@@ -1,4 +1,4 @@
-//! The roll: all evictions of an overlay, and the grants that admins have signed for nodes that are members already.
+//! The roll: all evictions and leaves of an overlay, and the grants that admins have signed for nodes that are members already.
 //!
 //! Every member holds the same roll. It only grows and is merged by union, so its notices may arrive in any order. Ordinary
 //! grants are not in it: each member shows its own ([`Grant`]).
@@ -10,12 +10,14 @@
 //!
 //! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't
 //! evict the admins above it or beside it. `verify/model/src/roll.rs` checks this rule for every small set of notices.
+//!
+//! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
 use crate::codec;
 use crate::digest::Digest;
 use crate::grant::{Eviction, Grant, GrantError};
 use crate::identity::{NodeId, OverlayId};
-use crate::limits::ROLL_NOTICES_MAX;
+use crate::limits::{LEAVES_MAX, MEMBERS_MAX, ROLL_NOTICES_MAX};
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -25,7 +27,7 @@ use std::sync::Arc;
 /// A signed statement about a member, for all members.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Notice {
-    /// The member is out.
+    /// The member is evicted, or has left.
     Eviction(Eviction),
     /// The member has this grant beside the one that it shows.
     Grant(Grant),
@@ -40,7 +42,16 @@ impl Notice {
         }
     }
 
-    fn verify(&self, overlay: OverlayId) -> Result<(), GrantError> {
+    /// Whether this is a member's own leave.
+    pub fn is_leave(&self) -> bool {
+        matches!(self, Notice::Eviction(eviction) if eviction.is_leave())
+    }
+
+    /// Verifies that its signer may sign it in `overlay`.
+    ///
+    /// # Errors
+    /// The first [`GrantError`] that applies.
+    pub fn verify(&self, overlay: OverlayId) -> Result<(), GrantError> {
         match self {
             Notice::Eviction(eviction) => eviction.verify(overlay),
             Notice::Grant(grant) => grant.verify(overlay, grant.node()).map(|_| ()),
@@ -115,10 +126,13 @@ impl<N: Ord + Copy> Evicted<N> {
 pub struct Roll {
     notices: BTreeMap<Place, Arc<Notice>>,
     evicted: Evicted<NodeId>,
+    /// One leave per node. They have their own bound, so that they never displace an eviction.
+    leaves: BTreeMap<NodeId, (Place, Arc<Notice>)>,
 }
 
 impl Roll {
-    /// Adds notices, and returns those that are new. The roll holds at most [`ROLL_NOTICES_MAX`].
+    /// Adds notices, and returns those that are new. The roll holds at most [`LEAVES_MAX`] leaves and [`ROLL_NOTICES_MAX`]
+    /// other notices.
     ///
     /// # Errors
     /// If a new notice isn't valid in `overlay`. None is added then.
@@ -129,7 +143,7 @@ impl Roll {
     ) -> Result<Vec<Arc<Notice>>, GrantError> {
         let mut new: BTreeMap<Place, Arc<Notice>> =
             notices.into_iter().map(|notice| (notice.place(), notice)).collect();
-        new.retain(|place, _| !self.notices.contains_key(place));
+        new.retain(|place, notice| self.is_new(place, notice));
         new.values().try_for_each(|notice| notice.verify(overlay))?;
         Ok(self.add(new))
     }
@@ -142,7 +156,36 @@ impl Roll {
         roll
     }
 
-    fn add(&mut self, mut new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
+    /// Of two leaves of one node, all members keep the one with the first place.
+    fn is_new(&self, place: &Place, notice: &Notice) -> bool {
+        if notice.is_leave() {
+            self.leaves.get(&notice.node()).is_none_or(|(known, _)| place < known)
+        } else {
+            !self.notices.contains_key(place)
+        }
+    }
+
+    fn add(&mut self, new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
+        let (leaves, others) = new.into_iter().partition(|(_, notice)| notice.is_leave());
+        [self.add_signed_by_admins(others), self.add_leaves(leaves)].concat()
+    }
+
+    fn add_leaves(&mut self, mut new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
+        for (place, leave) in &new {
+            if self.is_new(place, leave) {
+                self.leaves.insert(leave.node(), (*place, leave.clone()));
+            }
+        }
+        while self.leaves.len() > LEAVES_MAX
+            && let Some((_, last)) = self.leaves.iter().map(|(node, (place, _))| (*place, *node)).max()
+        {
+            self.leaves.remove(&last);
+        }
+        new.retain(|place, leave| self.leaves.get(&leave.node()).is_some_and(|(kept, _)| kept == place));
+        new.into_values().collect()
+    }
+
+    fn add_signed_by_admins(&mut self, mut new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
         if new.is_empty() {
             return Vec::new();
         }
@@ -159,11 +202,35 @@ impl Roll {
 
     /// All notices, in the order in which they are sent.
     pub fn notices(&self) -> impl Iterator<Item = &Arc<Notice>> {
-        grants_first(self.notices.values())
+        grants_first(self.notices.values()).chain(self.leaves.values().map(|(_, leave)| leave))
+    }
+
+    /// Whether the removal of every possible member would still fit. No new member is invited otherwise.
+    pub fn has_capacity(&self) -> bool {
+        self.notices.len() + MEMBERS_MAX < ROLL_NOTICES_MAX && self.leaves.len() + MEMBERS_MAX < LEAVES_MAX
+    }
+
+    /// The leave of a node.
+    pub fn leave(&self, node: &NodeId) -> Option<&Eviction> {
+        match &*self.leaves.get(node)?.1 {
+            Notice::Eviction(leave) => Some(leave),
+            Notice::Grant(_) => None,
+        }
+    }
+
+    /// The eviction of a node, or else its leave.
+    pub fn removal(&self, node: &NodeId) -> Option<&Eviction> {
+        self.eviction(node).or_else(|| self.leave(node))
+    }
+
+    /// The [`Roll::removal`] of each node that has one.
+    pub fn removals(&self) -> impl Iterator<Item = &Eviction> {
+        let only_left = self.leaves.keys().filter(|node| self.evicted.by(node).is_none());
+        self.evicted().chain(only_left.filter_map(|node| self.leave(node)))
     }
 
     fn evictions(&self) -> impl Iterator<Item = &Eviction> {
-        self.notices().filter_map(|notice| match &**notice {
+        self.notices.values().filter_map(|notice| match &**notice {
             Notice::Eviction(eviction) => Some(eviction),
             Notice::Grant(_) => None,
         })
@@ -171,12 +238,13 @@ impl Roll {
 
     /// The digest of the notices.
     pub fn digest(&self) -> Digest {
-        self.notices.keys().fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
+        let places = self.notices.keys().chain(self.leaves.values().map(|(place, _)| place));
+        places.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
     }
 
     fn counts(&self, grant: &Grant) -> bool {
         let admins: Vec<NodeId> = grant.admins().collect();
-        self.evicted.allows(&admins, grant.node())
+        self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
     }
 
     /// Whether the subject of this grant belongs to the overlay, by this grant or by one in the roll.
@@ -187,13 +255,16 @@ impl Roll {
     /// The grant that counts for the subject of `shown`: this one, or one in the roll that gives a better role or a later end.
     ///
     /// # Errors
-    /// The eviction that voids them, if none counts.
+    /// The eviction or leave that voids them, if none counts.
     pub fn grant<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, &'a Eviction> {
+        if let Some(leave) = self.leave(&shown.node()) {
+            return Err(leave);
+        }
         let worth = |grant: &&Grant| {
             let until = grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX));
             (grant.role(), until, Reverse(grant.admins().count()))
         };
-        let others = self.notices().filter_map(|notice| match &**notice {
+        let others = self.notices.values().filter_map(|notice| match &**notice {
             Notice::Grant(grant) if grant.node() == shown.node() => Some(grant),
             _ => None,
         });
@@ -274,6 +345,45 @@ mod tests {
             assert_eq!(roll.merge(overlay(), [(*notice).clone()]), Ok(Vec::new()));
         }
         roll
+    }
+
+    fn leave(node: u8, own: &Grant, at: WallTime) -> Arc<Notice> {
+        Arc::new(Notice::Eviction(Eviction::leave(&key(node), own.clone(), name(), at)))
+    }
+
+    #[test]
+    fn a_leave_removes_only_its_signer_and_no_later_grant_undoes_it() {
+        let beta = grant(1, &founder(), 2, Role::Admin);
+        let gamma = grant(2, &beta, 3, Role::Reader);
+        let later = Arc::new(Notice::Grant(Grant::by_root(&key(0), key(2).id(), Role::Admin)));
+        let after = roll(&[&evict(2, &beta, 4), &leave(2, &beta, NOW), &later]);
+        assert!(!after.admits(&beta) && after.admits(&gamma) && after.eviction(&key(4).id()).is_some());
+        assert!(!roll(&[&leave(3, &gamma, NOW)]).admits(&gamma), "a reader may leave too");
+    }
+
+    #[test]
+    fn all_members_keep_the_same_one_of_two_leaves_of_a_node() {
+        let leaves = [leave(1, &founder(), NOW), leave(1, &founder(), NOW.plus_ms(1))];
+        let merged = |order: [usize; 2]| {
+            let mut roll = Roll::default();
+            order.into_iter().for_each(|n| drop(roll.merge(overlay(), [leaves[n].clone()]).unwrap()));
+            roll
+        };
+        assert_eq!(merged([0, 1]), merged([1, 0]));
+        assert_eq!(merged([0, 1]).notices().count(), 1);
+    }
+
+    #[test]
+    fn leaves_have_their_own_bound_and_displace_no_eviction() {
+        let mut full = roll(&[&evict(1, &founder(), 2)]);
+        // Signatures were verified before `add`, so one leave can stand for many.
+        let one = leave(1, &founder(), NOW);
+        let node = |n: usize| NodeId::from_bytes(std::array::from_fn(|i| (n >> (8 * (i % 4))) as u8));
+        full.leaves.extend((0..LEAVES_MAX).map(|n| (node(n), (one.place(), one.clone()))));
+        let beta = grant(1, &founder(), 3, Role::Member);
+        full.merge(overlay(), [leave(3, &beta, NOW)]).unwrap();
+        assert_eq!(full.notices().count(), LEAVES_MAX + 1);
+        assert!(full.eviction(&key(2).id()).is_some() && !full.has_capacity());
     }
 
     #[test]

@@ -73,7 +73,6 @@ pub(crate) enum Command {
     Invite(commands::invite::InviteArgs),
     Join(commands::join::JoinArgs),
     Leave(commands::leave::LeaveArgs),
-    Forget(commands::forget::ForgetArgs),
     Evict(commands::evict::EvictArgs),
     Grant(commands::grant::GrantArgs),
     Grants(commands::grants::GrantsArgs),
@@ -119,7 +118,7 @@ pub(crate) enum Command {
 /// The groups of the help. A test holds them against [`Command`].
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
-    ("Members", &["forget", "evict", "grant", "grants", "root"]),
+    ("Members", &["evict", "grant", "grants", "root"]),
     ("Look", &["status", "members", "top", "explain", "reach", "diff", "web", "doctor", "check"]),
     (
         "State",

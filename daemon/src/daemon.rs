@@ -42,7 +42,7 @@ const DISCOVER_EVERY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Daemon;
 
-/// A running daemon. Dropping it stops the daemon as [`Handle::leave`] does, but without waiting for it.
+/// A running daemon. Dropping it stops the daemon as [`Handle::stop`] does, but without waiting for it.
 pub struct Handle {
     shared: Arc<Shared>,
     tasks: Vec<JoinHandle<()>>,
@@ -127,7 +127,7 @@ impl Daemon {
         let socket = match claim.as_ref().map(|claim| http::bind(claim.socket())).transpose() {
             Ok(socket) => socket,
             Err(failure) => {
-                engine.end(Ending::Leave).await;
+                engine.end(Ending::Stop).await;
                 return Err(failure);
             }
         };
@@ -318,8 +318,7 @@ impl Handle {
         http::make_invite(&self.shared, uses, life, Offer::MEMBER).await
     }
 
-    /// Waits until a client asks the daemon to end, and returns how; then [`leave`](Self::leave) or
-    /// [`stop`](Self::stop).
+    /// Waits until a client asks the daemon to end, and returns how; then call [`stop`](Self::stop).
     ///
     /// # Errors
     /// Why the daemon cannot go on.
@@ -334,16 +333,11 @@ impl Handle {
                     .hint("chinwag doctor    examines its store"))
             }
             Some(Stopped::Asked(ending)) => Ok(ending),
-            None => Ok(Ending::Leave),
+            None => Ok(Ending::Stop),
         }
     }
 
-    /// Says goodbye to the other members, closes the store and returns.
-    pub async fn leave(self) {
-        self.end(Ending::Leave).await;
-    }
-
-    /// Closes the store and returns. The node stays a member, which the others see as down.
+    /// Says goodbye to the other members, closes the store and returns. The node stays a member.
     pub async fn stop(self) {
         self.end(Ending::Stop).await;
     }
@@ -432,7 +426,7 @@ impl Shared {
     ) -> Result<(), Failure> {
         let mut slot = self.engine.write().await;
         if let Some(old) = slot.take() {
-            old.end(Ending::Leave).await;
+            old.end(Ending::Stop).await;
         }
         self.addresses.send_replace(Vec::new());
         let (listeners, history) = (self.listeners.clone(), self.history.clone());

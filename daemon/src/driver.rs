@@ -10,6 +10,7 @@ use crate::gauges::Gauges;
 use crate::health::Progress;
 use crate::history::Recorder;
 use crate::lock;
+use crate::members_file::MembersWriter;
 use crate::nat::Mapper;
 use crate::network::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::observe::{Observer, Row};
@@ -34,9 +35,7 @@ const FRAMES_PER_TURN: usize = 256;
 /// The same in time, so that a flood of frames hardly delays clients and commits. It doesn't apply to probes.
 const FRAMES_FOR: Duration = Duration::from_micros(100);
 /// How long a goodbye may take.
-const LEAVE_WITHIN: Duration = Duration::from_secs(2);
-/// How long a node that stops without a goodbye goes on, so that its last writes reach other members.
-const FLUSH: Duration = Duration::from_millis(100);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the wall clock is read for the node.
 const WALL_EVERY: Duration = Duration::from_secs(1);
 
@@ -75,13 +74,11 @@ pub(crate) struct Live {
 /// A look at the node, on the driver's task.
 pub(crate) type Look = Box<dyn FnOnce(&Node, &Observer, Moment) + Send>;
 
-/// How a daemon is asked to end.
+/// How a daemon is asked to end. It says goodbye in each case, so that its peers know at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Ending {
-    /// With a goodbye. The other members see it as left, and keep no writes for its return.
+    /// It stays a member. The others see it as stopped, and keep the writes that it misses.
     #[default]
-    Leave,
-    /// Without one. The other members see it as down, and expect it back.
     Stop,
     /// As [`Ending::Stop`], and then start again.
     Restart,
@@ -102,6 +99,8 @@ pub(crate) struct Driver {
     pub(crate) network: Option<(Network, Inbox)>,
     pub(crate) mapper: Option<Mapper>,
     pub(crate) storage: Storage,
+    /// `None` without an overlay.
+    pub(crate) members: Option<MembersWriter>,
     pub(crate) door: Door,
     pub(crate) stored: mpsc::UnboundedReceiver<Stored>,
     pub(crate) records: RecordStorage,
@@ -132,7 +131,7 @@ pub(crate) struct Turn {
     frames_ended: Moment,
     departed: bool,
     ending: Ending,
-    leave_by: Option<Moment>,
+    stop_by: Option<Moment>,
     failed: Option<String>,
 }
 
@@ -141,16 +140,18 @@ enum Woken {
     Network(Option<Happening>),
     Stored(Option<Stored>),
     Records(Option<RecordsStored>),
+    Members(Option<Result<u64, String>>),
     Command(Option<Command>),
     Time,
 }
 
 impl Driver {
-    /// Runs until it is told to leave, or cannot go on.
+    /// Runs until it is asked to end, or cannot go on.
     pub(crate) async fn run(mut self) -> Stopped {
         let mut next_wall = clock::now();
         let mut began = clock::now();
         let mut timer = Timer::new();
+        self.observer.learn_names(self.node.membership());
         loop {
             let now = clock::now();
             if now >= next_wall {
@@ -163,7 +164,7 @@ impl Driver {
                 next_wall = now + WALL_EVERY;
             }
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
-            let deadline = self.turn.leave_by.map_or(deadline, |by| deadline.min(by));
+            let deadline = self.turn.stop_by.map_or(deadline, |by| deadline.min(by));
             let deadline = self.resume_peers(now).map_or(deadline, |at| deadline.min(at));
             let ready = clock::now();
             self.note_stall(ready.since(began));
@@ -185,7 +186,7 @@ impl Driver {
             if let Some(why) = self.turn.failed.take() {
                 return self.stop(Stopped::Failed(why)).await;
             }
-            if self.turn.departed || self.turn.leave_by.is_some_and(|by| by <= now) {
+            if self.turn.departed || self.turn.stop_by.is_some_and(|by| by <= now) {
                 let ending = self.turn.ending;
                 return self.stop(Stopped::Asked(ending)).await;
             }
@@ -210,6 +211,9 @@ impl Driver {
         if let Some(mapper) = self.mapper {
             mapper.stop().await;
         }
+        if let Some(members) = self.members {
+            members.close().await;
+        }
         // Nothing comes after this: what the node had to keep has been handed over.
         self.storage.close();
         self.records.close();
@@ -223,8 +227,16 @@ impl Driver {
                 None => std::future::pending().await,
             }
         };
+        let members = async {
+            match &mut self.members {
+                Some(writer) => writer.next_result().await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
+            // Rare, and first, so that a flood of frames can't delay it.
+            stored = members => Woken::Members(stored),
             happening = network => Woken::Network(happening),
             stored = self.stored.recv() => Woken::Stored(stored),
             stored = self.records_stored.recv() => Woken::Records(stored),
@@ -239,12 +251,17 @@ impl Driver {
             Woken::Network(None) => self.turn.failed = Some("the network task has stopped".into()),
             Woken::Stored(Some(stored)) => self.stored(stored),
             Woken::Records(Some(stored)) => self.records_stored(stored),
-            Woken::Stored(None) | Woken::Records(None) => {
+            Woken::Members(Some(Ok(serial))) => {
+                lock(&self.gauges).members_fault = None;
+                self.handle(clock::now(), Membership::Stored { serial });
+            }
+            Woken::Members(Some(Err(why))) => lock(&self.gauges).members_fault = Some(why),
+            Woken::Stored(None) | Woken::Records(None) | Woken::Members(None) => {
                 self.turn.failed = Some("the storage thread panicked".into())
             }
             Woken::Command(Some(command)) => self.command(command),
             // Every handle has been dropped, so no further command can come.
-            Woken::Command(None) => self.end(Ending::Leave),
+            Woken::Command(None) => self.end(Ending::Stop),
             Woken::Time => {}
         }
     }
@@ -503,17 +520,13 @@ impl Driver {
     }
 
     fn end(&mut self, ending: Ending) {
-        if self.turn.leave_by.is_some() {
+        if self.turn.stop_by.is_some() {
             return;
         }
         let now = clock::now();
         self.turn.ending = ending;
-        if ending == Ending::Leave {
-            self.turn.leave_by = Some(now + LEAVE_WITHIN);
-            self.handle(now, Membership::Stop);
-        } else {
-            self.turn.leave_by = Some(now + FLUSH);
-        }
+        self.turn.stop_by = Some(now + GOODBYE_TIMEOUT);
+        self.handle(now, Membership::Stop);
     }
 
     /// One `handle`, then drain: the law of every core.
@@ -558,25 +571,26 @@ impl Driver {
                 self.storage.commit(batch, first, rows, replaced);
             }
             Output::Checkpoint { checkpoint, cut } => self.storage.checkpoint(checkpoint, cut),
-            Output::Remember(record) => {
-                self.observer.knows(record.id(), &record.statement().name);
-                self.storage.remember((*record).clone());
-            }
-            Output::Forget(id) => {
-                self.observer.parts_with(&id);
-                self.storage.forget(id);
+            Output::Store { serial, members } => {
+                self.observer.learn_names(self.node.membership());
+                match &self.members {
+                    Some(writer) => writer.store(serial, members),
+                    None => self.node.handle(clock::now(), Membership::Stored { serial }.into()),
+                }
             }
             Output::Enrol(notices) => {
                 let roll = self.node.membership().roll();
                 let evicts = |notice: &Arc<Notice>| {
-                    matches!(**notice, Notice::Eviction(_)) && roll.eviction(&notice.node()).is_some()
+                    matches!(**notice, Notice::Eviction(_))
+                        && !notice.is_leave()
+                        && roll.eviction(&notice.node()).is_some()
                 };
                 // The evicted node may have an invite.
                 let ends_invites = notices.iter().any(evicts);
                 self.door.follow(roll.clone());
-                self.storage.enrol(notices, ends_invites);
                 self.close_evicted();
                 if ends_invites {
+                    self.storage.end_invites();
                     // For whatever keeps an invite in a file.
                     self.addresses.send_modify(|_| {});
                 }
@@ -619,6 +633,10 @@ impl Driver {
                     "another live process has this node's key (its generation is {generation}); one of the two must stop"
                 ));
             }
+            chinwag_node::Event::Membership(
+                chinwag_membership::Event::Alive { id, name, .. }
+                | chinwag_membership::Event::Stopped { id, name },
+            ) => self.observer.knows(*id, name),
             _ => {}
         }
         let wall = clock::wall();

@@ -14,6 +14,7 @@ use crate::home::{Home, Papers};
 use crate::kad::{self, Records, Teller};
 use crate::listeners::Listeners;
 use crate::lock;
+use crate::members_file::{self, MembersWriter};
 use crate::nat::meeting::Meeting;
 use crate::nat::{Exposure, Mapper};
 use crate::network::{self, Clocks, Network, NetworkConfig, NetworkError};
@@ -30,6 +31,7 @@ use chinwag_base::{Address, Generation, Grant, Keypair, Moment, Name, NodeId, Re
 use chinwag_crdt::Verifier;
 use chinwag_dht::BlobHash;
 use chinwag_gossip::Gossip;
+use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -40,6 +42,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// Cells are requested again within seconds. If none has been refused for so long, the cause is gone.
 const UNSAVED_FOR: Duration = Duration::from_secs(60);
+
+/// How often the node is asked whether its roll is durable.
+const STORED_POLL: Duration = Duration::from_millis(2);
 
 /// A node that can't save what whole cells replace takes none, and stays behind.
 fn unsaved(at: Moment, why: String, now: Moment) -> Option<Trouble> {
@@ -102,18 +107,19 @@ impl Engine {
         }
         let missing = crate::missing::at_start(home, papers.is_some());
         let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
-        let Opened { store, generation, members, notices, bad_rows } = opened;
+        let Opened { store, generation } = opened;
         let held = records::open(&home.records_path())?;
 
         let mut observer = Observer::new(keypair.id(), name.clone(), listeners);
-        for record in &members {
-            observer.knows(record.id(), &record.statement().name);
-        }
+        let members = match &papers {
+            Some(papers) => stored_members(home, papers, &mut observer)?,
+            None => StoredMembers::default(),
+        };
         for (path, why) in missing {
             let row = Row::new(Level::Warn, "store.missing").with("path", path.display().to_string());
             observer.tell(clock::wall(), row.with("why", why), None);
         }
-        for row in quarantined(&bad_rows).chain(quarantined(&held.bad_rows)) {
+        for row in quarantined(&held.bad_rows) {
             observer.tell(clock::wall(), row, None);
         }
 
@@ -140,7 +146,7 @@ impl Engine {
             }
         };
         let verifier = Verifier::default();
-        let door = Door::new(keypair.clone(), grant.clone(), &notices, storage.clone());
+        let door = Door::new(keypair.clone(), grant.clone(), &members.notices, storage.clone());
         let network = match &papers {
             Some(_) => Some(listen(home, config, &keypair, &door, served, &verifier).await?),
             // Without an overlay there are no members that could connect.
@@ -149,7 +155,7 @@ impl Engine {
 
         let (node, build) = {
             let state = chinwag_gossip::Recovered::default();
-            let recovered = chinwag_node::Recovered { state, members, notices, records: held.records };
+            let recovered = chinwag_node::Recovered { state, members, records: held.records };
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
         let gauges = Arc::new(Mutex::new(Gauges::default()));
@@ -168,6 +174,9 @@ impl Engine {
             network: network.clone().zip(inbox),
             mapper,
             storage: storage.clone(),
+            members: papers
+                .as_ref()
+                .map(|papers| MembersWriter::start(home.members_path(), papers.overlay())),
             door: door.clone(),
             stored,
             records: records.clone(),
@@ -272,6 +281,21 @@ impl Engine {
         self.storage.add_invite(secret, invite, clock::wall()).await
     }
 
+    /// Waits until the roll is durable, and the invites have ended that an eviction in it ends.
+    ///
+    /// # Errors
+    /// Why the disk refuses. The write is retried.
+    pub(crate) async fn store_roll(&self) -> Result<(), String> {
+        let is_stored = || self.look(|node, _, _| node.membership().is_stored());
+        while !is_stored().await.map_err(|why| Failure::from(why).message)? {
+            if let Some(why) = lock(&self.gauges).members_fault.clone() {
+                return Err(why);
+            }
+            tokio::time::sleep(STORED_POLL).await;
+        }
+        self.storage.flush_invites().await
+    }
+
     /// Walks to a blob by Kademlia.
     pub(crate) async fn find_blob(&self, hash: BlobHash) -> Option<Vec<u8>> {
         self.network.as_ref()?.find_blob(hash).await
@@ -339,6 +363,7 @@ impl Engine {
             gauges.unsaved.and_then(|(at, why)| unsaved(at, why, clock::now())),
             stuck("records", "the disk has not finished a write of DHT records", writing, CHECK_DISK),
             stuck("records", "the disk has not finished a read of DHT records", reading, CHECK_DISK),
+            refused("storage", "changes of the member list", gauges.members_fault),
             refused("records", "DHT records", gauges.records_fault),
             stuck("node", "the task that owns the node has not run", &self.driving, restart),
             self.network.as_ref().and_then(|network| {
@@ -399,6 +424,25 @@ impl Engine {
             mpsc::error::TrySendError::Closed(_) => Unanswered::Stopping,
         })
     }
+}
+
+/// Reads the members file, or creates it at the first start in an overlay.
+fn stored_members(home: &Home, papers: &Papers, observer: &mut Observer) -> Result<StoredMembers, Failure> {
+    let path = home.members_path();
+    if let Some(members) = members_file::read(&path, papers.overlay())? {
+        return Ok(members);
+    }
+    let is_lost = !path.exists() && home.last_port().is_some();
+    if is_lost {
+        let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
+        let row = Row::new(Level::Warn, "members.missing").with("path", path.display().to_string());
+        observer.tell(clock::wall(), row.with("why", why), None);
+    }
+    let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
+    members_file::write(&path, papers.overlay(), &members).map_err(|e| {
+        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
+    })?;
+    Ok(members)
 }
 
 fn no_thread(error: std::io::Error) -> Failure {

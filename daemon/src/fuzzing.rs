@@ -45,7 +45,7 @@ pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
     <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
 }
 
-/// A row of the address book, written again.
+/// A member's record in a row, written again.
 pub fn member_row(row: &[u8]) -> Option<Vec<u8>> {
     Record::from_row(row).ok().map(|record| record.to_row())
 }

@@ -17,6 +17,8 @@ pub(crate) struct Gauges {
     pub(crate) unsaved: Option<(Moment, String)>,
     /// Why the last batch of records failed, until one succeeds.
     pub(crate) records_fault: Option<String>,
+    /// Why the members could not be stored, until they are.
+    pub(crate) members_fault: Option<String>,
     /// Per second over the last few seconds: rounds, bytes in, bytes out.
     pub(crate) rates: Option<[f64; 3]>,
     /// How each connected peer is connected.

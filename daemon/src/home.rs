@@ -5,7 +5,8 @@
 //! | `identity.key` | the node's Ed25519 secret | 0600 |
 //! | `root.key` | the overlay's root secret, if the founding node keeps it | 0600 |
 //! | `overlay.toml` | the overlay's name and id, and this node's grant | 0600 |
-//! | `store.redb` | replicated state, address book, invites | 0600 |
+//! | `members` | the members' signed records, and the evictions, leaves and later grants | 0600 |
+//! | `store.redb` | replicated state, invites | 0600 |
 //! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
 //! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
@@ -333,6 +334,11 @@ impl Home {
     /// The path of the DHT's records.
     pub fn records_path(&self) -> PathBuf {
         self.dir.join("records.redb")
+    }
+
+    /// The path of the members and the roll.
+    pub(crate) fn members_path(&self) -> PathBuf {
+        self.dir.join("members")
     }
 
     /// The path of the history.

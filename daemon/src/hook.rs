@@ -19,13 +19,15 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The events that the command is run for.
-const EVENTS: [&str; 7] = [
+const EVENTS: [&str; 9] = [
     "member.alive",
     "member.suspect",
     "member.down",
     "member.stopped",
     "member.tagged",
-    "member.reaped",
+    "member.left",
+    "member.evicted",
+    "member.expired",
     "member.name_conflict",
 ];
 /// How often dropped events are logged at most.

@@ -44,6 +44,7 @@ mod kad;
 mod latest;
 mod listeners;
 pub mod log;
+mod members_file;
 mod missing;
 mod names;
 mod nat;

@@ -61,9 +61,20 @@ impl Observer {
         self.names.insert(id, name);
     }
 
-    /// The node is no member any more.
-    pub(crate) fn parts_with(&mut self, id: &NodeId) {
-        self.names.part(id);
+    /// Takes the names of all members and former members.
+    pub(crate) fn learn_names(&mut self, membership: &chinwag_membership::Membership) {
+        for record in membership.records() {
+            self.names.insert(record.id(), &record.statement().name);
+        }
+        let former = membership.former_records().map(|record| (record.id(), &record.statement().name));
+        for (id, name) in
+            membership.roll().removals().map(|removal| (removal.node(), removal.name())).chain(former)
+        {
+            if !membership.is_member(&id) {
+                self.names.insert(id, name);
+                self.names.part(&id);
+            }
+        }
     }
 
     /// What people call a node: see [`Names::label`].
@@ -220,12 +231,10 @@ impl Observer {
             Membership::Evicted { name, by, .. } => Row::new(Level::Warn, "member.evicted")
                 .with("name", name.to_string())
                 .with("by", self.name(by)),
-            Membership::Reaped { name, by: None, .. } => {
-                Row::new(Level::Debug, "member.reaped").with("name", name.as_str())
+            Membership::Left { name, .. } => Row::new(Level::Info, "member.left").with("name", name.as_str()),
+            Membership::Expired { name, .. } => {
+                Row::new(Level::Info, "member.expired").with("name", name.as_str())
             }
-            Membership::Reaped { name, by: Some(by), .. } => Row::new(Level::Info, "member.forgotten")
-                .with("name", name.as_str())
-                .with("by", self.name(by)),
             Membership::SelfRefuted { incarnation } => {
                 Row::new(Level::Info, "self.refuted").with("inc", incarnation.get())
             }

@@ -120,7 +120,7 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     runtime.shutdown_timeout(Duration::from_millis(200));
     match result? {
         Ending::Restart => Err(start_again(program)),
-        Ending::Leave | Ending::Stop => Ok(()),
+        Ending::Stop => Ok(()),
     }
 }
 
@@ -151,8 +151,8 @@ async fn serve(
     let daemon = tokio::select! {
         daemon = Daemon::start(config) => daemon?,
         // Waiting for an invite can take for ever.
-        _ = stop.recv() => return Ok(Ending::Leave),
-        Some(()) = hangup.recv(), if is_on_terminal => return Ok(Ending::Leave),
+        _ = stop.recv() => return Ok(Ending::Stop),
+        Some(()) = hangup.recv(), if is_on_terminal => return Ok(Ending::Stop),
     };
     if let Some(name) = &args.name {
         daemon.remember_name(name);
@@ -160,15 +160,15 @@ async fn serve(
     announce(&daemon).await;
     let stopped = tokio::select! {
         stopped = daemon.stopped() => stopped,
-        _ = stop.recv() => Ok(Ending::Leave),
-        () = attend(&daemon) => Ok(Ending::Leave),
-        () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(Ending::Leave),
+        _ = stop.recv() => Ok(Ending::Stop),
+        () = attend(&daemon) => Ok(Ending::Stop),
+        () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(Ending::Stop),
     };
     let ending = stopped.as_ref().copied().unwrap_or_default();
     match ending {
         // A manager that heard of a stop would end the process that starts again.
         Ending::Restart => service::reloading(),
-        Ending::Leave | Ending::Stop => service::stopping(),
+        Ending::Stop => service::stopping(),
     }
     tokio::select! {
         () = daemon.end(ending) => stopped,

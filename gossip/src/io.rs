@@ -37,7 +37,7 @@ pub enum Input {
         /// The peer.
         peer: NodeId,
     },
-    /// The membership changed: all members except those that left, including this node.
+    /// The membership changed: all members, online or not, including this node.
     Members {
         /// The members.
         members: Vec<Member>,
@@ -46,7 +46,7 @@ pub enum Input {
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
-        /// Members that left or are no longer in the view.
+        /// Nodes that are no longer members.
         gone: Vec<NodeId>,
     },
     /// A wall-clock reading. The driver repeats it regularly, for example every second; in between, the monotonic clock
@@ -114,6 +114,8 @@ pub struct Member {
     pub node: NodeId,
     /// Whether it is considered alive, which includes suspects.
     pub alive: bool,
+    /// Whether its generation has ended with a goodbye. It is not alive then.
+    pub stopped: bool,
     /// Its generation, as far as known.
     pub generation: Generation,
     /// Its role. A reader's entries are refused, whichever peer sends them.

@@ -175,6 +175,7 @@ mod tests {
         let mut members = Members::new(node(1));
         for (n, alive) in [(1, true), (2, true), (3, false), (4, false)] {
             members.insert(Member {
+                stopped: false,
                 node: node(n),
                 alive,
                 generation: Generation::new(1),

@@ -34,9 +34,9 @@ pub(crate) enum Task {
     Refute,
     /// A reach call needs a ping round or a report.
     Calls,
-    /// Write address-book pages that were rate-limited.
-    Book,
-    /// Reap old members, and advertise a shorter stall time.
+    /// Take a snapshot of the members for the disk.
+    Store,
+    /// Close unused connections, and advertise a shorter stall time.
     Housekeeping,
     /// End of the grace period after the farewell frames.
     Depart,

@@ -1,13 +1,10 @@
 //! Configuration and initial state of a membership.
 
 use crate::pool::RecordPool;
-use crate::record::Record;
 use chinwag_base::{
-    Address, Generation, Grant, Keypair, Name, Notice, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-    Tags,
+    Address, Generation, Grant, Keypair, Name, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Tags,
 };
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Timings of the failure detector, and the minimum stall that it tolerates.
@@ -71,9 +68,8 @@ pub struct Config {
     pub phi_suspect: f64,
     /// Verdict threshold for phi: 8 means one false verdict in 10^8.
     pub phi_down: f64,
-    /// How long members that are down or left are shown. A member that is down stays in the address book after that and
-    /// is dialled rarely.
-    pub retention: Duration,
+    /// How long a member must be offline until it is dialled rarely.
+    pub long_absence: Duration,
     /// Minimum silence after which a member counts as down without NACKs, when too few verifiers exist.
     pub silence_min: Duration,
     /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections.
@@ -92,7 +88,7 @@ impl Config {
             profile: Profile::default(),
             phi_suspect: 1.0,
             phi_down: 8.0,
-            retention: Duration::from_secs(72 * 3_600),
+            long_absence: Duration::from_secs(72 * 3_600),
             silence_min: Duration::from_secs(30),
             mesh_max: 128,
             protocols: (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),
@@ -116,14 +112,4 @@ pub struct Identity {
     pub addresses: Vec<Address>,
     /// Tags, for people and tools.
     pub tags: Tags,
-}
-
-/// State that an earlier process life left on disk.
-#[derive(Debug, Clone, Default)]
-pub struct Recovered {
-    /// Members known from the address book. Those that left stay left; the others are down and unverified, and are
-    /// dialled until they answer.
-    pub members: Vec<Record>,
-    /// The notices of the roll.
-    pub notices: Vec<Arc<Notice>>,
 }

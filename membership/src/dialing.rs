@@ -1,8 +1,8 @@
 //! Dialling: which members to dial, and when to retry.
 //!
 //! Every unconnected member has a plan: it is dialled at once when new, then with a back-off from one second to one
-//! minute. Members that are down are dialled too, so a healed partition or a reopened laptop rejoins by itself. Members
-//! that have left the view because they were down for too long are dialled up to ten minutes apart, so no isolation is
+//! minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop rejoins by itself, also
+//! if its own dials don't get through. After a long absence they are dialled up to ten minutes apart, so no isolation is
 //! permanent. Dials for the failure detector ignore the plan.
 
 use crate::Event;
@@ -12,22 +12,16 @@ use crate::message::Purpose;
 use crate::port::{DialFailure, Lost, Output};
 use crate::random;
 use crate::ranked::Ranked;
-use crate::record::Record;
-use crate::version::State;
-use crate::view::Unverified;
 use chinwag_base::limits::{ADDRESSES_MAX, DIALS_MAX, INVESTIGATIONS_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Shortest and longest wait after a failed dial.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Longest wait for a member that has been down for so long that it left the view.
+/// Longest wait for a member that is away: offline for [`Config::long_absence`](crate::Config::long_absence).
 const BACKOFF_AWAY_MAX: Duration = Duration::from_secs(600);
-/// Failures after which the wait is [`BACKOFF_MAX`].
-const FAILURES_TO_MAX: u32 = 6;
 /// Concurrent dials to members that are away, so that they don't take the slots of members that may be back.
 const AWAY_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
@@ -54,9 +48,9 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    #[cfg(test)]
-    pub(crate) fn has_plan(&self, peer: &NodeId) -> bool {
-        self.plans.get(peer).is_some()
+    /// Plans a dial for now.
+    pub(crate) fn plan_now(&mut self, now: Moment, peer: NodeId) {
+        self.plans.set(peer, Plan { due: now, failures: 0 });
     }
 
     pub(crate) fn drop_plan(&mut self, peer: &NodeId) {
@@ -83,12 +77,6 @@ impl Dialer {
         }
     }
 
-    /// Slows redials down to the longest interval, for a member that left the view.
-    fn slow_down(&mut self, now: Moment, peer: NodeId) {
-        let due = self.plans.get(&peer).map_or(now + BACKOFF_MAX, |plan| plan.due);
-        self.plans.set(peer, Plan { due, failures: FAILURES_TO_MAX });
-    }
-
     fn failures(&self, peer: &NodeId) -> u32 {
         self.plans.get(peer).map_or(0, |plan| plan.failures)
     }
@@ -110,34 +98,6 @@ impl Dialer {
 }
 
 impl Membership {
-    /// Adds a member from the address book: down until it answers, and dialled at once.
-    pub(crate) fn remember(&mut self, now: Moment, record: Record) {
-        let id = record.id();
-        if id == self.me.id() || self.view.get(&id).is_some_and(|entry| entry.version >= record.version()) {
-            return;
-        }
-        if self.view.is_full() {
-            return;
-        }
-        let record = match self.config.pool.verify(Arc::new(record), self.config.overlay, None) {
-            Ok(record) => record,
-            Err(why) => return self.event(Event::RecordRefused { from: self.me.id(), about: id, why }),
-        };
-        // A member that left is kept as left, so that older news can't revive it, and is not dialled.
-        let left = record.version().state == State::Stopped;
-        self.view.put(record, (!left).then_some(Unverified::Remembered), now);
-        if !left {
-            self.dialer.plans.set(id, Plan { due: now, failures: 0 });
-        }
-    }
-
-    /// Continues to dial a member that left the view, at long intervals.
-    pub(crate) fn plan_rare_dials(&mut self, now: Moment, peer: NodeId) {
-        if !self.is_connected(&peer) {
-            self.dialer.slow_down(now, peer);
-        }
-    }
-
     pub(crate) fn on_seed(&mut self, now: Moment, peer: NodeId, mut addresses: Vec<Address>) {
         if peer == self.me.id() || self.is_connected(&peer) {
             return;
@@ -153,7 +113,7 @@ impl Membership {
             self.dialer.drop_most_hopeless_seed();
         }
         self.dialer.seeds.insert(peer, addresses);
-        self.dialer.plans.set(peer, Plan { due: now, failures: 0 });
+        self.dialer.plan_now(now, peer);
     }
 
     pub(crate) fn on_connected(&mut self, now: Moment, peer: NodeId) {
@@ -163,6 +123,7 @@ impl Membership {
         self.detector.on_connected(peer);
         let back = self.view.is_lost(&peer);
         self.say_hello(now, peer);
+        self.announce_leave(peer);
         self.sign_of_life(now, peer);
         // Measures the round trip, and sends the peer our belief about it.
         self.ping(now, peer, Purpose::Check, None);
@@ -207,7 +168,7 @@ impl Membership {
             self.event(Event::Denied { peer, why: why.clone() });
         }
         let failures = if self.is_needed_as_relay(&peer) { 0 } else { self.dialer.failures(&peer) };
-        let away = self.view.away().record(&peer).is_some();
+        let away = self.is_away(now, &peer);
         let longest = if away || self.eviction().is_some() { BACKOFF_AWAY_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
         let wait = random::between(&mut self.rng, wait.mul_f64(0.75), wait.mul_f64(1.25));
@@ -237,14 +198,11 @@ impl Membership {
         if self.mesh.is_direct(&peer) || self.dialer.is_running(&peer) || peer == self.me.id() {
             return;
         }
-        let is_known = self.view.get(&peer).is_some() || self.view.away().record(&peer).is_some();
-        if !is_known && self.roll().eviction(&peer).is_some() {
+        if self.view.get(&peer).is_none() && self.roll().removal(&peer).is_some() {
             return self.dialer.drop_plan(&peer);
         }
         let mut addresses = self.dialer.seeds.get(&peer).cloned().unwrap_or_default();
-        let record =
-            self.view.get(&peer).map(|entry| &entry.record).or_else(|| self.view.away().record(&peer));
-        if let Some(record) = record {
+        if let Some(record) = self.view.get(&peer).map(|entry| &entry.record) {
             let known = record
                 .statement()
                 .addresses
@@ -287,7 +245,7 @@ impl Membership {
                 self.dialer.drop_plan(&peer);
                 continue;
             }
-            if self.view.away().record(&peer).is_some() && self.away_dials() >= AWAY_DIALS_MAX {
+            if self.is_away(now, &peer) && self.away_dials(now) >= AWAY_DIALS_MAX {
                 let due = now + random::between(&mut self.rng, BACKOFF_MIN, DIAL_TIMEOUT);
                 self.dialer.plans.set(peer, Plan { due, failures });
                 continue;
@@ -298,8 +256,14 @@ impl Membership {
         }
     }
 
-    fn away_dials(&self) -> usize {
-        self.dialer.under_way.keys().filter(|peer| self.view.away().record(peer).is_some()).count()
+    fn is_away(&self, now: Moment, peer: &NodeId) -> bool {
+        let offline_for = self.view.get(peer).and_then(|entry| entry.offline_for(now));
+        // The first dial after a start, a discovery or a change of network is never delayed.
+        offline_for.is_some_and(|time| time >= self.config.long_absence) && self.dialer.failures(peer) > 0
+    }
+
+    fn away_dials(&self, now: Moment) -> usize {
+        self.dialer.under_way.keys().filter(|peer| self.is_away(now, peer)).count()
     }
 
     /// Plans the first dial of a new member: at once if our id is the smaller one, otherwise after [`COURTESY`].
@@ -318,10 +282,7 @@ impl Membership {
     }
 
     fn is_awaited(&self, peer: &NodeId) -> bool {
-        match self.view.get(peer) {
-            Some(entry) if entry.version.state != State::Stopped && self.is_dialled(peer) => true,
-            _ => self.view.away().record(peer).is_some() || self.dialer.seeds.contains_key(peer),
-        }
+        self.view.get(peer).is_some() && self.is_dialled(peer) || self.dialer.seeds.contains_key(peer)
     }
 
     pub(crate) fn schedule_dials(&mut self) {

@@ -7,9 +7,9 @@
 use crate::Event;
 use crate::membership::Membership;
 use crate::message::Message;
+use crate::persistence::StoredMember;
 use crate::port::Output;
 use crate::record::Record;
-use crate::version::{State, Version};
 use chinwag_base::limits::NOTICES_PER_FRAME_MAX;
 use chinwag_base::{Digest, Eviction, Grant, Lane, Moment, NodeId, Notice, Roll, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,12 +76,17 @@ impl Enrolment {
 }
 
 impl Membership {
-    /// The newest records of all members, also of those that were down for so long that they are no longer shown.
+    /// The newest records of all members.
     pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.view.records()
     }
 
-    /// Whether the subject of a record still belongs to the overlay: it is neither evicted, nor a guest whose time is over.
+    /// The last records of the nodes that this node has known as members, and that no grant admits any more.
+    pub fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.view.former()
+    }
+
+    /// Whether the subject of a record still belongs to the overlay: it is neither removed, nor a guest whose time is over.
     pub fn admits(&self, record: &Record) -> bool {
         self.enrolment.admits(record.grant())
     }
@@ -96,7 +101,7 @@ impl Membership {
         &self.enrolment.informed
     }
 
-    /// The eviction of this node, if it is evicted.
+    /// The eviction or the leave of this node, if it is removed.
     pub fn eviction(&self) -> Option<&Eviction> {
         self.enrolment.roll.grant(&self.enrolment.issued).err()
     }
@@ -119,6 +124,7 @@ impl Membership {
 
     /// Takes notices that an admin has signed here or that a peer has sent.
     pub(crate) fn learn_notices(&mut self, now: Moment, from: NodeId, notices: Vec<Arc<Notice>>) {
+        let was_removed = self.eviction().is_some();
         let new = match self.enrolment.roll.merge(self.config.overlay, notices.iter().cloned()) {
             Ok(new) => new,
             Err(_) => {
@@ -132,7 +138,8 @@ impl Membership {
             self.enrolment.informed.clear();
             let peers: Vec<NodeId> = self.connected().collect();
             peers.into_iter().for_each(|peer| self.send_notices(peer, Lane::Gossip, &new));
-            self.follow_roll(now);
+            self.follow_roll(now, was_removed);
+            self.store(now);
         }
         if !new.is_empty() {
             self.emit(Output::Enrol(new));
@@ -143,48 +150,56 @@ impl Membership {
     }
 
     /// Takes the grant that counts for this node, and puts out the members that have none any more.
-    fn follow_roll(&mut self, now: Moment) {
-        if let Some(eviction) = self.eviction() {
-            let (id, by) = (self.me.id(), eviction.signer());
-            let name = self.me.identity().name.clone();
-            self.event(Event::Evicted { id, name, by });
+    fn follow_roll(&mut self, now: Moment, was_removed: bool) {
+        if !was_removed && self.eviction().is_some() {
+            self.event(self.removal_event(self.record()));
         }
         if *self.enrolment.own_grant() != self.me.identity().grant {
             self.change_grant(now, self.enrolment.own_grant().clone());
         }
-        self.put_out(now);
+        self.apply_grants(now, |_| true);
     }
 
-    /// Takes the wall clock, and puts out the guests whose time is over.
+    /// Takes the wall clock, by which guests are members or not.
     pub(crate) fn on_wall(&mut self, now: Moment, wall: WallTime) {
         self.enrolment.wall = wall;
-        if self.view.records().any(|record| record.grant().until().is_some()) {
-            self.put_out(now);
+        self.apply_grants(now, |record| record.grant().until().is_some());
+    }
+
+    /// Of the nodes that `is_affected` selects, removes the members that no grant admits, and restores the former ones that a grant
+    /// admits again: a guest may be prolonged, a clock set right, and an eviction voided.
+    fn apply_grants(&mut self, now: Moment, is_affected: impl Fn(&Record) -> bool) {
+        let is_affected = |record: &&Arc<Record>| record.id() != self.me.id() && is_affected(record);
+        let members = self.view.records().filter(is_affected);
+        let removed: Vec<Arc<Record>> = members.filter(|record| !self.admits(record)).cloned().collect();
+        let former = self.view.former().filter(is_affected);
+        let restored: Vec<Arc<Record>> = former.filter(|record| self.admits(record)).cloned().collect();
+        removed.into_iter().for_each(|record| self.remove_member(record));
+        for record in restored {
+            self.restore(now, StoredMember { record, offline_for: Duration::ZERO });
         }
     }
 
-    /// Removes the members that no grant admits any more, and closes their connections.
-    fn put_out(&mut self, now: Moment) {
-        let (me, enrolment) = (self.me.id(), &self.enrolment);
-        let is_out = |record: &&Arc<Record>| record.id() != me && !enrolment.admits(record.grant());
-        let out: Vec<Arc<Record>> = self.view.records().filter(is_out).cloned().collect();
-        for record in out {
-            let (id, name) = (record.id(), record.statement().name.clone());
-            let by = self.enrolment.roll.grant(record.grant()).err().map(Eviction::signer);
-            let Some(by) = by else {
-                // A guest, which an admin may still prolong.
-                if self.view.get(&id).is_some() {
-                    self.view.set_aside(&id, now);
-                    self.drop_member(id);
-                    self.keep_page(now, record);
-                    self.event(Event::Reaped { id, name, by: None });
-                }
-                continue;
-            };
-            let version = self.view.known(&id).version().unwrap_or(record.version());
-            self.view.forget(&id, Version { state: State::Down, ..version }, now);
-            self.drop_member(id);
-            self.event(Event::Evicted { id, name, by });
+    /// Takes a member out of the view, and closes its connections.
+    fn remove_member(&mut self, record: Arc<Record>) {
+        let id = record.id();
+        self.event(self.removal_event(&record));
+        self.view.remove(record);
+        self.detector.close_investigation(&mut self.agenda, &id);
+        self.detector.forget(&id, self.mesh.is_connected(&id));
+        self.dialer.drop_plan(&id);
+        if self.is_connected(&id) {
+            self.emit(Output::Close { peer: id });
+        }
+    }
+
+    /// The event for a node that no grant admits.
+    fn removal_event(&self, record: &Record) -> Event {
+        let (id, name) = (record.id(), record.statement().name.clone());
+        match self.enrolment.roll.grant(record.grant()) {
+            Err(removal) if removal.is_leave() => Event::Left { id, name },
+            Err(eviction) => Event::Evicted { id, name, by: eviction.signer() },
+            Ok(_) => Event::Expired { id, name },
         }
     }
 }

@@ -61,15 +61,19 @@ pub enum Event {
         /// Its name.
         name: Name,
     },
-    /// A member that left, or has been down for the retention time, is no longer shown. One that is down is still
-    /// dialled, unless an admin ordered it to be forgotten.
-    Reaped {
+    /// A member, or this node, has left the overlay for good.
+    Left {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
-        /// The admin that ordered it; `None` if the retention time expired.
-        by: Option<NodeId>,
+    },
+    /// A guest's grant has ended by this node's clock. It is a member again if an admin prolongs it.
+    Expired {
+        /// The guest.
+        id: NodeId,
+        /// Its name.
+        name: Name,
     },
     /// This node, or a member that was known, has another role.
     Granted {

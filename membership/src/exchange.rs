@@ -1,6 +1,6 @@
 //! View exchange when a connection opens, and reconciliation when digests differ.
 //!
-//! A newcomer gets the whole view. Other peers compare the digests of the view's parts, then the briefs of the parts
+//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's parts, then the briefs of the parts
 //! that differ, and then send only the records that one side lacks, so the cost is proportional to the difference.
 //! Without this, a large join would leave a few views incomplete until news happened to reach them.
 
@@ -29,6 +29,8 @@ const DELAYS_MAX: u8 = 1;
 /// Requested records, planned reconciliations, and the state of the exchange with each connected peer.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
+    /// Whether our view may lack members, because no peer has sent its own yet.
+    is_partial: bool,
     wanted: BTreeMap<NodeId, Moment>,
     due: BTreeMap<NodeId, Due>,
     peers: BTreeMap<NodeId, Peer>,
@@ -52,6 +54,10 @@ struct Due {
 }
 
 impl Exchange {
+    pub(crate) fn new(is_partial: bool) -> Self {
+        Exchange { is_partial, ..Exchange::default() }
+    }
+
     /// Whether to request this member's record now; if so, the request is noted.
     pub(crate) fn may_want(&mut self, id: NodeId, now: Moment) -> bool {
         if self.wanted.get(&id).is_some_and(|asked| now.since(*asked) < WANT_AGAIN) {
@@ -79,13 +85,40 @@ impl Exchange {
 }
 
 impl Membership {
+    /// Whether the view has all members, except for those that have joined since the last contact. False for a newcomer until a
+    /// peer has sent its whole view; a count of members is too low until then.
+    pub fn knows_all_members(&self) -> bool {
+        !self.exchange.is_partial
+    }
+
+    /// Notes that a peer's whole view has arrived.
+    pub(crate) fn complete_view(&mut self, now: Moment) {
+        if std::mem::take(&mut self.exchange.is_partial) {
+            self.store_soon(now);
+        }
+    }
+
+    /// Completes a view that equals a peer's and has our inviter. Without this, two nodes that have both lost their lists would wait
+    /// for each other for ever.
+    pub(crate) fn complete_view_by_digest(&mut self, now: Moment) {
+        let grant = &self.me.identity().grant;
+        let inviter = grant.signer();
+        let knows_inviter = || {
+            grant.is_by_root() || self.view.get(&inviter).is_some() || self.roll().removal(&inviter).is_some()
+        };
+        let agrees = |peer: &Peer| peer.digest == Some(self.digest());
+        if self.exchange.is_partial && knows_inviter() && self.exchange.peers.values().any(agrees) {
+            self.complete_view(now);
+        }
+    }
+
     pub(crate) fn say_hello(&mut self, now: Moment, to: NodeId) {
         self.exchange.peers.entry(to).or_insert(Peer { greeted: now, digest: None }).greeted = now;
         let hello = Hello {
             record: self.record().clone(),
             digest: self.digest(),
             roll: self.enrolment.digest(),
-            newcomer: self.view.len() == 1 || self.alive_peers().next().is_none(),
+            newcomer: self.exchange.is_partial || self.alive_peers().next().is_none(),
         };
         self.send(to, Lane::Bulk, Message::Hello(hello));
     }
@@ -99,15 +132,16 @@ impl Membership {
         }
         self.learn_record(now, from, hello.record);
         self.dialer.drop_seed(&from);
-        self.tell_orders(from);
         // The peer reconnected before this end noticed the loss: it sent a `Hello` and expects one.
         if self.exchange.peers.get(&from).is_none_or(|peer| now.since(peer.greeted) >= PATIENCE) {
             self.say_hello(now, from);
         }
         if hello.newcomer && self.view.get(&from).is_some() {
-            let ids: Vec<NodeId> =
-                self.view.iter().filter(|(id, e)| **id != from && !e.is_lost()).map(|(id, _)| *id).collect();
+            let ids: Vec<NodeId> = self.view.iter().map(|(id, _)| *id).filter(|id| *id != from).collect();
             self.send_updates(from, &ids, Message::View);
+            if self.knows_all_members() {
+                self.send(from, Lane::Bulk, Message::ViewEnd);
+            }
         } else if hello.digest != self.digest() {
             self.set_digest(from, hello.digest);
             if self.has_hot_news() {
@@ -247,7 +281,7 @@ impl Membership {
                     }
                     brief.version < entry.version
                 }
-                None => entry.is_told() && named.contains(&part_of(id, parts.bits)),
+                None => named.contains(&part_of(id, parts.bits)),
             };
             if newer {
                 lacking.push(*id);

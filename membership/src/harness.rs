@@ -1,8 +1,8 @@
 //! A small network in virtual time for scenario tests: memberships, frames in flight, and faults.
 
 use crate::{
-    Config, DialFailure, Event, ForgetError, Identity, Input, Lost, Membership, Message, Output, Profile,
-    Reached, Record, Recovered, Route, Standing, State, Update,
+    Config, DialFailure, Event, Identity, Input, Lost, Membership, Message, Output, Profile, Reached, Record,
+    Route, Standing, State, StoredMembers, Update,
 };
 use chinwag_base::{Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, Notice, OverlayId, Role};
 pub(crate) use chinwag_world::World;
@@ -63,8 +63,9 @@ pub(crate) fn as_admin(me: Identity) -> Identity {
 /// What outlives a node's process.
 #[derive(Default)]
 pub(crate) struct Node {
-    pub(crate) book: BTreeMap<NodeId, Arc<Record>>,
-    pub(crate) notices: Vec<Arc<Notice>>,
+    pub(crate) stored: Arc<StoredMembers>,
+    /// Whether its disk refuses snapshots.
+    pub(crate) is_disk_full: bool,
     pub(crate) departed: Option<Moment>,
     /// Its host is gone: nothing answers. The kernel of a running host resets connections and refuses dials.
     has_vanished: bool,
@@ -85,6 +86,7 @@ pub(crate) enum Nat {
 pub(crate) enum Arrival {
     Frame { from: usize, connection: u64, message: Message },
     Dial { from: usize },
+    Stored { serial: u64 },
     Circuit { from: usize, relay: usize },
     Ended { peer: usize, connection: u64, reason: Lost },
     DialFailed { peer: usize, dial: u64, why: DialFailure },
@@ -96,8 +98,6 @@ pub(crate) struct Network {
     pub(crate) events: Vec<(Moment, usize, Event)>,
     /// Results of reach calls: node, request, result.
     pub(crate) reached: Vec<(usize, chinwag_base::RequestId, Option<Reached>)>,
-    /// Results of orders to forget a member.
-    pub(crate) forgotten: Vec<Result<(), ForgetError>>,
     /// Nodes with an admin's grant.
     pub(crate) admins: BTreeSet<usize>,
     /// Fraction of frames lost on the probe and gossip lanes.
@@ -129,7 +129,6 @@ impl Network {
             nodes: Vec::new(),
             events: Vec::new(),
             reached: Vec::new(),
-            forgotten: Vec::new(),
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
@@ -176,11 +175,11 @@ impl Network {
     pub(crate) fn add_as(&mut self, me: Identity) -> usize {
         let host = self.hosts.add(me.keypair.id());
         self.nodes.push(Node::default());
-        self.start_as(host, me, Recovered::default());
+        self.start_as(host, me, StoredMembers::default());
         host
     }
 
-    fn start_as(&mut self, host: usize, me: Identity, recovered: Recovered) {
+    fn start_as(&mut self, host: usize, me: Identity, recovered: StoredMembers) {
         let seed = self.hosts.rng().random();
         let membership = Membership::new(self.config.clone(), me, recovered, seed, self.hosts.now());
         self.start(host, membership);
@@ -300,9 +299,8 @@ impl Network {
         self.nodes[n].has_vanished = true;
     }
 
-    /// Restarts `n` with its address book only.
+    /// Restarts `n` from its disk.
     pub(crate) fn restart(&mut self, n: usize, number: usize) {
-        let members = self.nodes[n].book.values().map(|record| (**record).clone()).collect();
         self.nodes[n].has_vanished = false;
         for peer in 0..self.nodes.len() {
             self.ends.remove(&(n, peer));
@@ -310,8 +308,7 @@ impl Network {
         }
         self.serial += 1;
         let me = self.identity(number, self.serial + 1);
-        let notices = self.nodes[n].notices.clone();
-        self.start_as(n, me, Recovered { members, notices });
+        self.start_as(n, me, (*self.nodes[n].stored).clone());
     }
 
     pub(crate) fn pause(&mut self, n: usize) {
@@ -476,15 +473,13 @@ impl World for Network {
                     self.handle(n, Input::Disconnected { peer: id, reason: Lost::Local });
                 }
             }
-            Output::Remember(record) => {
-                self.nodes[n].book.insert(record.id(), record);
+            Output::Store { .. } if self.nodes[n].is_disk_full => {}
+            Output::Store { serial, members } => {
+                self.nodes[n].stored = members;
+                self.hosts.put(self.now() + ms(1), n, Arrival::Stored { serial });
             }
-            Output::Forget(id) => {
-                self.nodes[n].book.remove(&id);
-            }
-            Output::Enrol(notices) => self.nodes[n].notices.extend(notices),
+            Output::Enrol(_) => {}
             Output::Event(event) => self.events.push((self.now(), n, event)),
-            Output::Reply { reply: crate::Reply::Forgotten(result), .. } => self.forgotten.push(result),
             Output::Reply { request, reply: crate::Reply::Reached(reached) } => {
                 self.reached.push((n, request, reached))
             }
@@ -499,6 +494,7 @@ impl World for Network {
                     self.handle(to, Input::Message { from: self.id(from), message });
                 }
             }
+            Arrival::Stored { serial } => self.handle(to, Input::Stored { serial }),
             Arrival::Dial { from } => self.connect(from, to),
             Arrival::Circuit { from, relay } => {
                 if self.hosts.runs(from) && self.hosts.runs(relay) && !self.ends.contains_key(&(from, to)) {

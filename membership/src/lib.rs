@@ -15,13 +15,14 @@
 //! - **Refused connections** are evidence of a dead process: the host answers that nothing listens, which a stopped
 //!   process doesn't do. A killed process is down within a second; a stopped one gets the full time.
 //! - **Signed records** (`record`): only a member's own signature can announce, change, refute or retire it.
-//! - **Evictions** (`enrolment`): signed notices that all members hold, and that put a member out for good.
+//! - **Removals** (`enrolment`, `leaving`): a node is a member until an admin signs its eviction or it signs its leave. No timer
+//!   removes a member. All members store these notices, and the records (`persistence`).
 //! - **Rumours** ([`rumour`]): which records and claims are accepted, as pure functions.
 //! - **News** (`news`) piggybacks on probes and is pushed while hot; **digests** (`exchange`) find what news missed.
 //! - **Checked claims** (`checking`): a claim that a member is down is accepted at once only without a connection to
 //!   that member. Connected peers probe it first, and start early enough that the claim isn't delayed.
-//! - **Healing** (`dialing`, `away`): a member that is down is redialled after one second to one minute, and up to ten
-//!   minutes once it is no longer shown. On reconnecting it learns of the verdict and refutes it.
+//! - **Healing** (`dialing`): a member that is offline is redialled after one second to one minute, and up to ten
+//!   minutes after three days. On reconnecting it learns of the verdict and refutes it.
 //! - **Connections** (`mesh`): a full mesh in a small overlay, about 2K + 8 connections per member in a large one.
 //! - **Detours** (`detours`, `routes`): a member behind a NAT is asked to dial at the same time, or is dialled through a relay.
 //! - **Reach calls** (`reach`): an operator's query that asks every member which others it hears.
@@ -54,7 +55,7 @@
 //! };
 //! let now = Moment::from_millis(1_000);
 //! let config = Config::new(OverlayId::of_root(&root.id()));
-//! let mut membership = Membership::new(config, me, Recovered::default(), 42, now);
+//! let mut membership = Membership::new(config, me, StoredMembers::default(), 42, now);
 //! let peer = Keypair::from_secret([3; 32]).id();
 //! let addresses: Vec<Address> = vec!["/ip4/10.0.0.2/tcp/7171".parse().unwrap()];
 //! membership.handle(now, Input::Seed { peer, addresses: addresses.clone() });
@@ -64,8 +65,6 @@
 //! ```
 
 mod agenda;
-mod away;
-mod book;
 mod config;
 mod detector;
 mod detours;
@@ -75,8 +74,8 @@ mod estimate;
 mod event;
 mod evidence;
 mod exchange;
-mod forgetting;
 mod isolation;
+mod leaving;
 mod member;
 mod membership;
 mod merging;
@@ -84,6 +83,7 @@ mod mesh;
 mod message;
 mod news;
 mod ourselves;
+mod persistence;
 mod pool;
 mod port;
 mod probing;
@@ -99,10 +99,9 @@ mod verdicts;
 mod version;
 mod view;
 
-pub use config::{Config, Identity, Profile, Recovered};
+pub use config::{Config, Identity, Profile};
 pub use event::Event;
 pub use evidence::{Evidence, Noted};
-pub use forgetting::{ForgetError, Order};
 pub use isolation::Isolation;
 pub use member::{Liveness, Member};
 pub use membership::Membership;
@@ -110,6 +109,7 @@ pub use message::{
     Ack, Answer, Brief, Call, Claim, Finding, Found, Hello, Hindrance, Knock, Message, PARTS_BITS_MAX, Parts,
     Ping, Purpose, Report, Summary, Unheard, Update, Verdict, Verify,
 };
+pub use persistence::{StoredMember, StoredMembers};
 pub use pool::RecordPool;
 pub use port::{DialFailure, Input, Lost, Output, Reached, Reply};
 pub use record::{INCARNATION_MAX, Record, RecordError, Standing, Statement};

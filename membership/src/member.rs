@@ -36,6 +36,9 @@ pub struct Member {
     pub state: State,
     /// Down by silence alone, or not heard since our start. This belief is not gossiped.
     pub unverified: bool,
+    /// For how long it has been stopped or down, by this node's monotonic clock and summed over this node's restarts; `None` if it
+    /// is online.
+    pub offline_for: Option<Duration>,
     /// Its generation.
     pub generation: Generation,
     /// Its incarnation.

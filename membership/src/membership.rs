@@ -4,20 +4,20 @@
 //! algorithm; the same file has the methods by which `Membership` connects it to the others.
 
 use crate::agenda::{Agenda, Task};
-use crate::book::Book;
-use crate::config::{Config, Identity, Recovered};
+use crate::config::{Config, Identity};
 use crate::detector::Detector;
 use crate::dialing::Dialer;
 use crate::enrolment::Enrolment;
 use crate::event::Event;
 use crate::evidence::Noted;
 use crate::exchange::Exchange;
-use crate::forgetting::Orders;
+use crate::leaving::Leaves;
 use crate::member::{Liveness, Member};
 use crate::mesh::Mesh;
 use crate::message::Message;
 use crate::news::News;
 use crate::ourselves::Myself;
+use crate::persistence::{Snapshots, StoredMembers};
 use crate::port::{Input, Output};
 use crate::reach::Calls;
 use crate::record::Record;
@@ -46,15 +46,18 @@ pub struct Membership {
     pub(crate) news: News,
     pub(crate) exchange: Exchange,
     pub(crate) enrolment: Enrolment,
-    pub(crate) orders: Orders,
+    pub(crate) leaves: Leaves,
     pub(crate) calls: Calls,
-    pub(crate) book: Book,
+    pub(crate) snapshots: Snapshots,
 }
 
 impl Membership {
-    /// A membership with this node and the members in `recovered`. `seed` seeds its random choices.
-    pub fn new(config: Config, mut me: Identity, recovered: Recovered, seed: u64, now: Moment) -> Self {
-        let enrolment = Enrolment::new(me.grant, &recovered.notices);
+    /// A membership with this node and the `stored` members, which are dialled and count as down until they answer, unless they
+    /// were stopped. `seed` seeds its random choices.
+    pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
+        // Only the founder is rightly alone at its first start.
+        let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
+        let enrolment = Enrolment::new(me.grant, &stored.notices);
         me.grant = enrolment.own_grant().clone();
         let me = Myself::new(me);
         let mut this = Membership {
@@ -68,16 +71,16 @@ impl Membership {
             mesh: Mesh::default(),
             dialer: Dialer::default(),
             news: News::default(),
-            exchange: Exchange::default(),
+            exchange: Exchange::new(is_partial),
             enrolment,
-            orders: Orders::default(),
+            leaves: Leaves::default(),
             calls: Calls::default(),
-            book: Book::default(),
+            snapshots: Snapshots::default(),
         };
         this.mesh.set_contact(now);
         this.sign_own_record(now);
-        for record in recovered.members {
-            this.remember(now, record);
+        for member in stored.members {
+            this.restore(now, member);
         }
         this.agenda.set(Task::Housekeeping, now + HOUSEKEEPING);
         this.settle(now);
@@ -111,12 +114,11 @@ impl Core for Membership {
             Input::Seed { peer, addresses } => self.on_seed(now, peer, addresses),
             Input::Stalled { lasted } => self.on_stalled(now, lasted),
             Input::Reach { request } => self.on_reach(now, request),
-            Input::Forget { request, id } => {
-                let result = self.on_forget(now, id);
-                self.emit(Output::Reply { request, reply: crate::Reply::Forgotten(result) });
-            }
             Input::Wall(wall) => self.on_wall(now, wall),
             Input::Notices(notices) => self.learn_notices(now, self.me.id(), notices),
+            Input::Stored { serial } => self.on_stored(now, serial),
+            Input::Leaving(is_leaving) => self.on_leaving(is_leaving),
+            Input::Leave(notice) => self.on_leave(notice),
             Input::Stop => self.on_stop(now),
         }
         self.settle(now);
@@ -162,7 +164,7 @@ impl Membership {
         self.detector.round_trip(peer)
     }
 
-    /// Members that changed since the last call: joined, changed state or record, or left the view. Lets a caller
+    /// Members that changed since the last call: joined, changed state or record, or were removed. Lets a caller
     /// publish changes only.
     pub fn take_changed(&mut self) -> BTreeSet<NodeId> {
         self.view.take_changed()
@@ -171,6 +173,11 @@ impl Membership {
     /// Other members that are alive or suspect.
     pub fn alive_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.view.iter().filter(|(id, entry)| **id != self.me.id() && entry.is_present()).map(|(id, _)| *id)
+    }
+
+    /// Whether a node is a member, online or not.
+    pub fn is_member(&self, id: &NodeId) -> bool {
+        self.view.get(id).is_some()
     }
 
     /// Whether a member is alive, and not suspected.
@@ -231,9 +238,11 @@ impl Membership {
                 Task::Housekeeping => self.keep_house(now),
                 Task::Refute => self.refute(now),
                 Task::Calls => self.run_calls(now),
-                Task::Book => self.write_due_pages(now),
+                Task::Store => {
+                    self.store(now);
+                }
                 Task::Depart => {
-                    self.write_all_pages(now);
+                    self.store_before_exit(now);
                     self.emit(Output::Departed);
                 }
             }
@@ -257,7 +266,10 @@ impl Membership {
             Message::Hello(hello) => self.on_hello(now, from, hello),
             Message::Summary(summary) => self.on_summary(now, from, &summary),
             Message::Parts(parts) => self.on_parts(now, from, parts),
-            Message::Notices(notices) => self.learn_notices(now, from, notices),
+            Message::Notices(notices) => self.on_notices(now, from, notices),
+            Message::ViewEnd => self.complete_view(now),
+            Message::Leaving { nonce } => self.on_peer_leaving(from, nonce),
+            Message::LeavingAck { nonce, is_leaving } => self.on_leaving_ack(from, nonce, is_leaving),
             Message::Knock(knock) => self.on_knock(now, from, knock),
             Message::Call(call) => self.on_call(now, from, call),
             Message::Answer(answer) => self.on_answer(now, from, answer),
@@ -305,6 +317,7 @@ impl Membership {
             name_conflict: entry.is_present() && self.view.namesake(id).is_some(),
             state,
             unverified: entry.unverified.is_some(),
+            offline_for: entry.offline_for(now).filter(|_| *id != self.me.id()),
             generation: entry.version.generation,
             incarnation: entry.version.incarnation,
             phi,

@@ -9,6 +9,7 @@ use crate::detector::Held;
 use crate::evidence::Evidence;
 use crate::membership::Membership;
 use crate::message::{Brief, Claim, Found, Message, Update};
+use crate::persistence::StoredMember;
 use crate::record::{Record, RecordError};
 use crate::routes::has_new_public;
 use crate::rumour::{self, OnClaim, OnRecord};
@@ -16,6 +17,7 @@ use crate::version::State;
 use crate::view::{Entry, Unverified};
 use chinwag_base::{Lane, Moment, NodeId};
 use std::sync::Arc;
+use std::time::Duration;
 
 impl Membership {
     /// Merges updates, and requests the records that briefs refer to.
@@ -35,8 +37,8 @@ impl Membership {
                 }
                 Update::Brief(brief) => self.learn_brief(now, from, brief),
                 Update::Claim(claim) => self.learn_claim(now, from, claim),
-                Update::Forget(order) => {
-                    self.learn_order(now, from, order);
+                Update::Offline(record) => {
+                    self.learn_offline(now, from, record);
                     false
                 }
             };
@@ -67,11 +69,8 @@ impl Membership {
         if id == self.me.id() {
             return self.learn_of_own_key(&record);
         }
-        match rumour::on_record(self.view.known(&id), record.version()) {
+        match rumour::on_record(self.view.belief(&id), record.version()) {
             OnRecord::Old => self.vouch_for_record(now, &record),
-            // A relayed record may be old. If the subject itself sent it, it is sent the verdict, so that it refutes.
-            OnRecord::Ghost if from == id => self.tell(now, id, None),
-            OnRecord::Ghost => {}
             OnRecord::Jump => self.event(Event::RecordRefused { from, about: id, why: RecordError::Jump }),
             OnRecord::Believe => match self.check_record(record) {
                 Ok(record) => self.believe_record(now, from, record),
@@ -79,7 +78,6 @@ impl Membership {
                 Err(RecordError::Evicted) => {}
                 Err(why) => self.event(Event::RecordRefused { from, about: id, why }),
             },
-            OnRecord::Part => self.learn_goodbye_of_absent(now, from, record),
         }
     }
 
@@ -95,24 +93,54 @@ impl Membership {
         }
     }
 
-    /// Accepts the goodbye of a member outside the view, which is then no longer dialled.
-    fn learn_goodbye_of_absent(&mut self, now: Moment, from: NodeId, record: Arc<Record>) {
+    /// Accepts the record of a member that is offline for the sender, without taking it for a sign of life.
+    fn learn_offline(&mut self, now: Moment, from: NodeId, record: Arc<Record>) {
         let id = record.id();
-        if let Err(why) = record.verify(self.config.overlay) {
-            return self.event(Event::RecordRefused { from, about: id, why });
+        if rumour::on_record(self.view.belief(&id), record.version()) != OnRecord::Believe
+            && id != self.me.id()
+        {
+            return;
         }
-        self.view.part_with(record, now);
-        self.dialer.drop_plan(&id);
-        self.strike_page(id);
+        // We have evidence of our own about these; only a claim can end their presence.
+        if self.view.is_present(&id) || self.is_connected(&id) || id == self.me.id() {
+            return self.learn_record(now, from, record);
+        }
+        match self.check_record(record) {
+            Ok(record) => {
+                self.view.put_offline(record, Duration::ZERO, now);
+                self.news.forget(&id);
+                self.exchange.satisfied(&id);
+                self.plan_redial(now, id);
+                self.store_soon(now);
+            }
+            Err(RecordError::Evicted) => {}
+            Err(why) => self.event(Event::RecordRefused { from, about: id, why }),
+        }
+    }
+
+    /// Adds a node from disk, or a former member that a grant admits again. A member is dialled at once.
+    pub(crate) fn restore(&mut self, now: Moment, StoredMember { record, offline_for }: StoredMember) {
+        let id = record.id();
+        if self.view.get(&id).is_some() {
+            return;
+        }
+        match self.check_record(record.clone()) {
+            Ok(record) => {
+                self.view.put_offline(record, offline_for, now);
+                self.dialer.plan_now(now, id);
+            }
+            Err(RecordError::Evicted) => self.view.remove(record),
+            Err(why) => self.event(Event::RecordRefused { from: self.me.id(), about: id, why }),
+        }
     }
 
     fn check_record(&self, record: Arc<Record>) -> Result<Arc<Record>, RecordError> {
         let known = self.view.get(&record.id());
-        if known.is_none() && self.view.is_full() {
-            return Err(RecordError::Full);
-        }
         if !self.enrolment.admits(record.grant()) {
             return Err(RecordError::Evicted);
+        }
+        if known.is_none() && self.view.is_full() {
+            return Err(RecordError::Full);
         }
         self.config.pool.verify(record, self.config.overlay, known.map(|entry| entry.record.grant()))
     }
@@ -131,16 +159,20 @@ impl Membership {
         let addresses = &record.statement().addresses;
         let has_moved =
             known.is_some_and(|entry| has_new_public(&entry.record.statement().addresses, addresses));
+        let is_new = known.is_none();
         let had_namesake = self.view.namesake(&id).is_some() && known.is_some();
         let namesake = self.view.put(record.clone(), None, now);
         self.news.mark(id);
         self.exchange.satisfied(&id);
         self.detector.close_investigation(&mut self.agenda, &id);
         let (name, tags) = (record.statement().name.clone(), tags.clone());
-        // Goodbyes are stored too, or the member would count as down after a restart.
-        self.keep_page(now, record);
+        if is_new {
+            self.store_soon(now);
+        } else {
+            self.store_later(now);
+        }
         if version.state == State::Stopped {
-            self.dialer.drop_plan(&id);
+            self.plan_redial(now, id);
             self.detector.note(now, id, Evidence::Stopped);
             return self.event(Event::Stopped { id, name });
         }
@@ -176,7 +208,7 @@ impl Membership {
         if id == self.me.id() {
             return self.learn_of_ourselves(now, from, version);
         }
-        let is_wanted = rumour::is_wanted(self.view.known(&id), version);
+        let is_wanted = rumour::is_wanted(self.view.belief(&id), version);
         let Some(entry) = self.view.get(&id) else { return is_wanted };
         if version.is_same_incarnation(&entry.version) {
             if version >= entry.version
@@ -197,7 +229,7 @@ impl Membership {
         if id == self.me.id() {
             return self.learn_of_ourselves(now, from, version);
         }
-        match rumour::on_claim(self.view.known(&id), version) {
+        match rumour::on_claim(self.view.belief(&id), version) {
             OnClaim::Ignore => return false,
             OnClaim::Want => return true,
             OnClaim::Believe if self.disbelieve(now, from, id, version.state) => return false,

@@ -4,7 +4,6 @@
 //! bulk lane. The transport authenticates the sender; statements about third members are either signed by them (a
 //! [`Record`]) or a claim of the sender.
 
-use crate::forgetting::Order;
 use crate::record::Record;
 use crate::version::{State, Version};
 use chinwag_base::limits::{NOTICES_PER_FRAME_MAX, UNHEARD_MAX, UPDATES_PER_FRAME_MAX};
@@ -43,6 +42,20 @@ pub enum Message {
     Notices(Vec<Arc<Notice>>),
     /// Asks a member to dial the sender. Probe lane.
     Knock(Knock),
+    /// The [`Message::View`] frames before this one had all members. Bulk lane.
+    ViewEnd,
+    /// The sender is about to leave, and asks whether the receiver is too. Bulk lane.
+    Leaving {
+        /// Repeated in the answer; random for each attempt.
+        nonce: u64,
+    },
+    /// The answer to [`Message::Leaving`]. Bulk lane.
+    LeavingAck {
+        /// Nonce of the request.
+        nonce: u64,
+        /// Whether the sender is leaving too.
+        is_leaving: bool,
+    },
 }
 
 /// A request for a dial. It has no addresses: only those of a signed record are dialled.
@@ -134,8 +147,8 @@ pub enum Update {
     Brief(Brief),
     /// An accusation of a member.
     Claim(Claim),
-    /// An admin's order to forget a member.
-    Forget(Arc<Order>),
+    /// The signed record of a member that the sender doesn't know to be alive. It proves membership, and is no sign of life.
+    Offline(Arc<Record>),
 }
 
 /// A belief about a member, without its proof.
@@ -196,7 +209,7 @@ pub struct Hello {
     pub digest: Digest,
     /// Digest of the sender's roll. If it differs, each side sends the other its notices.
     pub roll: Digest,
-    /// Whether the sender knows no other live member; it is then sent the whole view.
+    /// Whether the sender knows no other live member, or may lack members; it is then sent the whole view.
     pub newcomer: bool,
 }
 
@@ -283,30 +296,27 @@ impl Update {
     /// The member that this update is about.
     pub fn id(&self) -> NodeId {
         match self {
-            Update::Record(record) => record.id(),
+            Update::Record(record) | Update::Offline(record) => record.id(),
             Update::Brief(brief) => brief.id,
             Update::Claim(claim) => claim.id,
-            Update::Forget(order) => order.id,
         }
     }
 
     /// The belief that this update conveys.
     pub fn version(&self) -> Version {
         match self {
-            Update::Record(record) => record.version(),
+            Update::Record(record) | Update::Offline(record) => record.version(),
             Update::Brief(brief) => brief.version,
             Update::Claim(claim) => claim.version(),
-            Update::Forget(order) => order.version(),
         }
     }
 
     /// Upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
         match self {
-            Update::Record(record) => 1 + record.weight(),
+            Update::Record(record) | Update::Offline(record) => 1 + record.weight(),
             Update::Brief(_) => 1 + BRIEF_BYTES,
             Update::Claim(_) => 1 + BRIEF_BYTES + 32 + 3,
-            Update::Forget(order) => 1 + order.weight(),
         }
     }
 }
@@ -334,6 +344,9 @@ impl Message {
             Message::Call(_) => 8,
             Message::Answer(_) => 9,
             Message::Notices(_) => 10,
+            Message::ViewEnd => 11,
+            Message::Leaving { .. } => 12,
+            Message::LeavingAck { .. } => 13,
             Message::Verify(verify) => 64 + subject(&verify.subject),
             Message::Finding(finding) => 128 + subject(&finding.subject),
             Message::Knock(knock) => 192 + (subject(&knock.from) ^ subject(&knock.to)),
@@ -354,6 +367,7 @@ impl Message {
             Message::Summary(summary) => 6 + 19 + 9 * summary.parts.len(),
             Message::Notices(notices) => 4 + notices.iter().map(|notice| notice.weight()).sum::<usize>(),
             Message::Call(_) => 1 + 32 + 9,
+            Message::ViewEnd | Message::Leaving { .. } | Message::LeavingAck { .. } => 1 + 9 + 1,
             Message::Knock(_) => 1 + 32 + 32,
             Message::Answer(answer) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * answer.report.unheard.len() + 5,
             Message::Parts(parts) => 10 + 3 * parts.parts.len() + BRIEF_BYTES * parts.members.len(),
@@ -371,6 +385,9 @@ impl Message {
             | Message::Finding(_)
             | Message::Hello(_)
             | Message::Call(_)
+            | Message::ViewEnd
+            | Message::Leaving { .. }
+            | Message::LeavingAck { .. }
             | Message::Knock(_) => true,
             Message::Answer(answer) => answer.report.unheard.len() <= UNHEARD_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,

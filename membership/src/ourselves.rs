@@ -261,25 +261,11 @@ impl Membership {
     }
 
     pub(crate) fn keep_house(&mut self, now: Moment) {
-        for (id, name) in self.view.reap(now, self.config.retention) {
-            self.news.forget(&id);
-            self.detector.forget(&id, self.mesh.is_connected(&id));
-            if self.view.is_lost(&id) {
-                self.plan_rare_dials(now, id);
-            } else {
-                self.dialer.drop_plan(&id);
-                self.strike_page(id);
-            }
-            self.event(Event::Reaped { id, name, by: None });
-        }
-        while let Some(id) = self.view.drop_longest_away() {
-            self.dialer.drop_plan(&id);
-            self.strike_page(id);
-        }
+        self.store_offline_time(now);
+        self.complete_view_by_digest(now);
         if self.me.advertised > self.config.profile.stall_floor() {
             self.advertise(now);
         }
-        self.look_at_orders(now);
         self.want_assigned_relays(now, &self.me.id());
         self.close_unused(now);
         self.agenda.set(Task::Housekeeping, now + HOUSEKEEPING);

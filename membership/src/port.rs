@@ -1,9 +1,8 @@
 //! Inputs and outputs of a membership.
 
 use crate::event::Event;
-use crate::forgetting::ForgetError;
 use crate::message::{Message, Report};
-use crate::record::Record;
+use crate::persistence::StoredMembers;
 use crate::routes::Route;
 use chinwag_base::{Address, Lane, NodeId, Notice, RequestId, Tags, WallTime};
 use std::collections::BTreeSet;
@@ -89,17 +88,19 @@ pub enum Input {
         /// Request id, repeated in the answer.
         request: RequestId,
     },
-    /// A client orders a member to be forgotten. Answered by [`Reply::Forgotten`].
-    Forget {
-        /// Request id, repeated in the answer.
-        request: RequestId,
-        /// The member.
-        id: NodeId,
-    },
     /// The wall clock, about once a second: the membership of a guest ends by it.
     Wall(WallTime),
     /// Notices of the roll that were signed on this node, or that a peer showed when it refused us.
     Notices(Vec<Arc<Notice>>),
+    /// The snapshot of [`Output::Store`] with this serial number is durable.
+    Stored {
+        /// Its serial number.
+        serial: u64,
+    },
+    /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
+    Leaving(bool),
+    /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
+    Leave(Arc<Notice>),
     /// Say goodbye, because the process ends. The node stays a member.
     Stop,
 }
@@ -147,8 +148,6 @@ pub struct Reached {
 pub enum Reply {
     /// The result of a reach call; `None` if too many are open.
     Reached(Option<Reached>),
-    /// Whether the member is forgotten here and the order is being spread.
-    Forgotten(Result<(), ForgetError>),
 }
 
 /// An output.
@@ -179,17 +178,20 @@ pub enum Output {
         /// Directly connected members, best first.
         relays: Vec<NodeId>,
     },
-    /// Close all connections to a member that is down, has left, or isn't needed.
+    /// Close all connections to a member that is down, is removed, or isn't needed.
     Close {
         /// The member.
         peer: NodeId,
     },
-    /// Store this record in the address book on disk, replacing an older one; also for members that left, so that a
-    /// restarted node doesn't wait for them. At most once a second per member, and before [`Output::Departed`].
-    Remember(Arc<Record>),
-    /// Delete this member from the address book: it left long ago, was forgotten, or there is no room.
-    Forget(NodeId),
-    /// Store these notices. The roll has changed, and with it the peers that may connect.
+    /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
+    /// disk may be skipped.
+    Store {
+        /// Its serial number.
+        serial: u64,
+        /// The members and the roll.
+        members: Arc<StoredMembers>,
+    },
+    /// These notices are new. The roll has changed, and with it the peers that may connect.
     Enrol(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {

@@ -117,8 +117,8 @@ pub enum RecordError {
     /// It supports newer wire protocols only.
     #[error("it only supports newer protocol versions")]
     Protocol,
-    /// The roll has the eviction of its subject, or of an admin behind its grant.
-    #[error("the member is evicted")]
+    /// No grant admits its subject any more.
+    #[error("the node is no longer a member")]
     Evicted,
     /// The view is full.
     #[error("the overlay has as many members as a view holds")]

@@ -8,7 +8,8 @@
 //! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver requests the
 //!   record first. So no claim can refer to a member or an incarnation that never existed.
 //!
-//! A member that has left the view is [`Known::Away`]; old rumours about it are ignored (*ghosts do not return*).
+//! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is the
+//! present belief about the member, or `None` if it is unknown.
 //!
 //! [`Membership`](crate::Membership) calls these functions and then acts on the result (timers, dials, events); the
 //! model checker runs the same functions through every order of arrival.
@@ -17,30 +18,15 @@ use crate::version::{State, Version};
 use chinwag_base::Incarnation;
 use chinwag_base::limits::INCARNATION_STEP_MAX;
 
-/// One member's knowledge of another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Known {
-    /// Unknown.
-    Never,
-    /// In the view, with its record.
-    Here(Version),
-    /// Removed from the view after being down, left or unheard for the retention time; with the last belief.
-    Away(Version),
-}
-
 /// The decision on a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OnRecord {
     /// Ignore it: not newer.
     Old,
-    /// Ignore it: the subject was gone at that incarnation or a later one. Only the subject itself is sent the verdict.
-    Ghost,
     /// Refuse it: the incarnation is too far above the known one.
     Jump,
     /// Accept it if the signature is valid: the member is in the view with this belief.
     Believe,
-    /// Accept the goodbye of a member that is away, if the signature is valid: it is no longer dialled.
-    Part,
 }
 
 /// The decision on a received claim.
@@ -57,7 +43,7 @@ pub enum OnClaim {
 /// The decision on a peer's belief about this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OnSelf {
-    /// Ignore it: no accusation, outdated, or we have left.
+    /// Ignore it: no accusation, outdated, or we have stopped.
     Ignore,
     /// Request the record: it is of a later process life, so another process uses our key.
     Later,
@@ -68,41 +54,12 @@ pub enum OnSelf {
     Refute,
 }
 
-impl Known {
-    /// The known belief, if any.
-    pub fn version(self) -> Option<Version> {
-        match self {
-            Known::Never => None,
-            Known::Here(version) | Known::Away(version) => Some(version),
-        }
-    }
-
-    /// Whether a belief is too old to bring back a member that is away. A member that was down at incarnation 3 doesn't
-    /// return as alive at 3. One that was merely unheard does, but not with an earlier record.
-    fn is_ghost(self, heard: Version) -> bool {
-        let Known::Away(known) = self else { return false };
-        let (known_at, heard_at) = (known.life(), heard.life());
-        heard_at < known_at || heard_at == known_at && !known.state.is_present()
-    }
-
-    /// Whether a goodbye is news about a member that is away.
-    fn awaits_goodbye(self, heard: Version) -> bool {
-        heard.state == State::Stopped
-            && matches!(self, Known::Away(known) if known.state != State::Stopped && known < heard)
-    }
-}
-
 /// Decides on a record. The caller checks its signature and other bounds before accepting it.
-pub fn on_record(known: Known, heard: Version) -> OnRecord {
+pub fn on_record(known: Option<Version>, heard: Version) -> OnRecord {
     match known {
-        Known::Here(version) if version >= heard => OnRecord::Old,
-        Known::Here(version) if is_jump(version, heard) => OnRecord::Jump,
-        Known::Here(_) => OnRecord::Believe,
-        // A goodbye of a member outside the view matters only if the member is still dialled.
-        Known::Away(_) if known.awaits_goodbye(heard) => OnRecord::Part,
-        Known::Never | Known::Away(_) if heard.state == State::Stopped => OnRecord::Old,
-        Known::Away(_) if known.is_ghost(heard) => OnRecord::Ghost,
-        Known::Never | Known::Away(_) => OnRecord::Believe,
+        Some(version) if version >= heard => OnRecord::Old,
+        Some(version) if is_jump(version, heard) => OnRecord::Jump,
+        _ => OnRecord::Believe,
     }
 }
 
@@ -112,9 +69,9 @@ fn is_jump(known: Version, heard: Version) -> bool {
 }
 
 /// Decides on a claim.
-pub fn on_claim(known: Known, heard: Version) -> OnClaim {
+pub fn on_claim(known: Option<Version>, heard: Version) -> OnClaim {
     match known {
-        Known::Here(version) if version.is_same_incarnation(&heard) => {
+        Some(version) if version.is_same_incarnation(&heard) => {
             if version >= heard {
                 OnClaim::Ignore
             } else {
@@ -127,12 +84,8 @@ pub fn on_claim(known: Known, heard: Version) -> OnClaim {
 }
 
 /// Whether to request the proof of a belief that arrived without one.
-pub fn is_wanted(known: Known, heard: Version) -> bool {
-    match known {
-        Known::Here(version) => heard > version,
-        Known::Never => heard.state.is_present(),
-        Known::Away(_) => heard.state.is_present() && !known.is_ghost(heard) || known.awaits_goodbye(heard),
-    }
+pub fn is_wanted(known: Option<Version>, heard: Version) -> bool {
+    known.is_none_or(|version| heard > version)
 }
 
 /// Decides on a peer's belief about this node; `own` is the version of our newest record.
@@ -152,7 +105,7 @@ pub fn on_self(own: Version, heard: Version) -> OnSelf {
     }
 }
 
-/// The incarnation that refutes an accusation of `accused`; `None` if it has been refuted or we have left.
+/// The incarnation that refutes an accusation of `accused`; `None` if it has been refuted or we have stopped.
 pub fn refutation(own: Version, accused: Incarnation) -> Option<Incarnation> {
     (own.state != State::Stopped && accused >= own.incarnation).then(|| own.incarnation.next())
 }
@@ -167,34 +120,29 @@ mod tests {
     }
 
     #[test]
-    fn an_unheard_member_returns_but_not_with_an_older_record() {
-        use State::{Alive, Down, Stopped};
-        let unheard = Known::Away(v(3, Alive));
-        assert_eq!(on_record(unheard, v(3, Alive)), OnRecord::Believe);
-        assert_eq!(on_record(unheard, v(2, Alive)), OnRecord::Ghost);
-        assert!(!is_wanted(unheard, v(2, Alive)) && is_wanted(unheard, v(3, Alive)));
-        assert_eq!(on_record(Known::Away(v(3, Down)), v(3, Alive)), OnRecord::Ghost);
-        assert_eq!(on_record(Known::Away(v(3, Down)), v(4, Alive)), OnRecord::Believe);
-        assert_eq!(on_record(Known::Away(v(3, Down)), v(4, Stopped)), OnRecord::Part);
-        assert_eq!(on_record(Known::Away(v(4, Stopped)), v(5, Stopped)), OnRecord::Old);
+    fn an_unknown_member_is_accepted_in_every_state() {
+        for state in [State::Alive, State::Stopped] {
+            assert_eq!(on_record(None, v(3, state)), OnRecord::Believe);
+            assert!(is_wanted(None, v(3, state)));
+        }
     }
 
     #[test]
     fn a_record_may_skip_incarnations_but_not_very_many() {
-        let (here, step) = (Known::Here(v(1, State::Suspect)), INCARNATION_STEP_MAX);
+        let (here, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
         assert_eq!(on_record(here, v(1 + step, State::Alive)), OnRecord::Believe);
         assert_eq!(on_record(here, v(2 + step, State::Alive)), OnRecord::Jump);
     }
 
     #[test]
     fn a_claim_is_about_the_known_incarnation_or_asks_for_the_record() {
-        let here = Known::Here(v(2, State::Suspect));
+        let here = Some(v(2, State::Suspect));
         assert_eq!(on_claim(here, v(2, State::Down)), OnClaim::Believe);
         assert_eq!(on_claim(here, v(2, State::Suspect)), OnClaim::Ignore);
         assert_eq!(on_claim(here, v(1, State::Down)), OnClaim::Ignore);
         assert_eq!(on_claim(here, v(3, State::Down)), OnClaim::Want);
-        assert_eq!(on_claim(Known::Never, v(1, State::Suspect)), OnClaim::Want);
-        assert_eq!(on_claim(Known::Never, v(1, State::Down)), OnClaim::Ignore);
+        assert_eq!(on_claim(None, v(1, State::Suspect)), OnClaim::Want);
+        assert_eq!(on_claim(None, v(1, State::Down)), OnClaim::Want);
     }
 
     #[test]

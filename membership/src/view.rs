@@ -1,12 +1,12 @@
 //! The view: all members, as this node believes them.
+//!
+//! A member stays in the view, alive or not, for as long as a grant admits it.
 
-use crate::away::Away;
 use crate::message::{Claim, Update, Verdict};
 use crate::record::Record;
 use crate::rings::Rings;
-use crate::rumour::Known;
 use crate::version::{State, Version};
-use chinwag_base::limits::MEMBERS_MAX;
+use chinwag_base::limits::{FORMER_MEMBERS_MAX, MEMBERS_MAX};
 use chinwag_base::{Digest, Moment, Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(crate) enum Unverified {
     /// Silent, and too few verifiers exist.
     Silent,
-    /// Known from an earlier process life, and not heard since.
+    /// Known only from disk, or from a peer that doesn't know it to be alive; not heard since.
     Remembered,
 }
 
@@ -30,8 +30,10 @@ pub(crate) struct Entry {
     pub(crate) version: Version,
     /// Our belief that is not gossiped.
     pub(crate) unverified: Option<Unverified>,
-    /// Time of the last change.
+    /// Time of the last change while it was present, or else when it was added.
     pub(crate) since: Moment,
+    /// For how long it had been offline when it was added.
+    offline_before: Duration,
     /// The accuser, and its phi.
     pub(crate) accuser: Option<Box<(NodeId, f64)>>,
     item: Digest,
@@ -48,9 +50,26 @@ impl Entry {
         self.version.state.is_present() && self.unverified != Some(Unverified::Remembered)
     }
 
-    /// Whether it is dialled in the expectation that it returns.
+    /// For how long it hasn't taken part; `None` if it does.
+    pub(crate) fn offline_for(&self, now: Moment) -> Option<Duration> {
+        (!self.is_present()).then(|| self.offline_before.saturating_add(now.since(self.since)))
+    }
+
+    /// Restarts the time of [`Entry::offline_for`], before a change of the belief about a present member.
+    fn note_presence(&mut self, now: Moment) {
+        if self.is_present() {
+            (self.since, self.offline_before) = (now, Duration::ZERO);
+        }
+    }
+
+    /// Whether it is offline without a goodbye.
     pub(crate) fn is_lost(&self) -> bool {
         self.version.state == State::Down || self.version.state.is_present() && self.unverified.is_some()
+    }
+
+    /// Its contribution to the view's digest. Views that differ in whether it is online have different digests.
+    fn digest(&self) -> Digest {
+        if self.is_told() { self.item } else { Digest::of("offline member", &self.item.to_bytes()) }
     }
 
     /// The mean stall that it advertises, at least `floor`.
@@ -78,10 +97,11 @@ pub(crate) struct View {
     digest: Digest,
     rings: Rings,
     names: BTreeSet<(Name, NodeId)>,
-    away: Away,
+    /// The records of nodes that no grant admits any more.
+    former: BTreeMap<NodeId, Arc<Record>>,
     /// Whether a member joined or left the rings since the last query.
     moved: bool,
-    /// Members that changed since the last query, including reaped ones.
+    /// Members that changed since the last query, including removed ones.
     changed: BTreeSet<NodeId>,
 }
 
@@ -93,7 +113,7 @@ impl View {
             digest: Digest::EMPTY,
             rings: Rings::new(me),
             names: BTreeSet::new(),
-            away: Away::default(),
+            former: BTreeMap::new(),
             moved: false,
             changed: BTreeSet::new(),
         }
@@ -107,9 +127,14 @@ impl View {
         self.entries.iter()
     }
 
-    /// The records of all members, also of those that left the view and are expected back.
+    /// The records of all members.
     pub(crate) fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.entries.values().map(|entry| &entry.record).chain(self.away.records())
+        self.entries.values().map(|entry| &entry.record)
+    }
+
+    /// The records of former members.
+    pub(crate) fn former(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.former.values()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -137,29 +162,14 @@ impl View {
         self.entries.len() >= MEMBERS_MAX
     }
 
-    /// What is known of a member, as input for the rumour rules.
-    pub(crate) fn known(&self, id: &NodeId) -> Known {
-        self.entries.get(id).map_or_else(|| self.away.known(id), |entry| Known::Here(entry.version))
-    }
-
-    /// Members that were removed from the view.
-    pub(crate) fn away(&self) -> &Away {
-        &self.away
-    }
-
-    /// Whether a member is known but neither present nor left, in the view or away.
+    /// Whether a member is offline without a goodbye.
     pub(crate) fn is_lost(&self, id: &NodeId) -> bool {
-        self.entries.get(id).is_some_and(Entry::is_lost) || self.away.record(id).is_some()
+        self.entries.get(id).is_some_and(Entry::is_lost)
     }
 
-    /// Records the goodbye of a member that is away.
-    pub(crate) fn part_with(&mut self, record: Arc<Record>, now: Moment) {
-        self.away.insert(now, record.version(), record);
-    }
-
-    /// The belief about a member; for one that is away, only a verdict that it should refute.
+    /// The belief about a member.
     pub(crate) fn belief(&self, id: &NodeId) -> Option<Version> {
-        self.entries.get(id).map(|entry| entry.version).or_else(|| self.away.verdict(id))
+        self.entries.get(id).map(|entry| entry.version)
     }
 
     /// Stores a verified, newer record. Returns another live member with the same name.
@@ -170,18 +180,29 @@ impl View {
         now: Moment,
     ) -> Option<NodeId> {
         let (id, version, item) = (record.id(), record.version(), item(&record));
-        self.away.remove(&id);
-        let entry = Entry { record, version, unverified, since: now, accuser: None, item };
+        self.former.remove(&id);
+        let offline_before = Duration::ZERO;
+        let entry = Entry { record, version, unverified, since: now, offline_before, accuser: None, item };
         self.alter(&id, |entries| entries.insert(id, entry));
         self.namesake(&id)
+    }
+
+    /// Stores a verified, newer record that is no sign of life. The member had been offline for `offline_for` already.
+    pub(crate) fn put_offline(&mut self, record: Arc<Record>, offline_for: Duration, now: Moment) {
+        let id = record.id();
+        let unverified = record.version().state.is_present().then_some(Unverified::Remembered);
+        self.put(record, unverified, now);
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.offline_before = offline_for;
+        }
     }
 
     /// Applies a claim about the known incarnation.
     pub(crate) fn accuse(&mut self, id: &NodeId, state: State, by: NodeId, phi: f64, now: Moment) {
         self.alter(id, |entries| {
             let Some(entry) = entries.get_mut(id) else { return };
+            entry.note_presence(now);
             entry.version.state = state;
-            entry.since = now;
             entry.accuser = Some(Box::new((by, phi)));
             if state == State::Down {
                 entry.unverified = None;
@@ -200,7 +221,8 @@ impl View {
         if differs {
             self.alter(id, |entries| {
                 let Some(entry) = entries.get_mut(id) else { return };
-                (entry.unverified, entry.since) = (unverified, now);
+                entry.note_presence(now);
+                entry.unverified = unverified;
             });
         }
         differs
@@ -214,45 +236,20 @@ impl View {
         same.map(|(_, other)| *other).find(|other| other != id)
     }
 
-    /// Removes members that have been down, left or unheard for `retention`.
-    pub(crate) fn reap(&mut self, now: Moment, retention: Duration) -> Vec<(NodeId, Name)> {
-        self.away.expire(now, retention);
-        let old = |entry: &Entry| !entry.is_present() && now.since(entry.since) >= retention;
-        let ids: Vec<NodeId> = self.entries.iter().filter(|(_, e)| old(e)).map(|(id, _)| *id).collect();
-        let mut gone = Vec::new();
-        for id in ids {
-            if let Some(entry) = self.alter(&id, |entries| entries.remove(&id)) {
-                gone.push((id, entry.record.statement().name.clone()));
-                self.away.insert(now, entry.version, entry.record);
-            }
+    /// Makes the subject of a record a former member.
+    pub(crate) fn remove(&mut self, record: Arc<Record>) {
+        let id = record.id();
+        self.alter(&id, |entries| entries.remove(&id));
+        if self.former.len() < FORMER_MEMBERS_MAX {
+            self.former.insert(id, record);
         }
-        gone
-    }
-
-    /// Removes a member that is still expected back.
-    pub(crate) fn set_aside(&mut self, id: &NodeId, now: Moment) {
-        if let Some(entry) = self.alter(id, |entries| entries.remove(id)) {
-            self.away.insert(now, Version { state: State::Down, ..entry.version }, entry.record);
-        }
-    }
-
-    /// Removes a member, and remembers it as gone at this version and not to be dialled. Returns its name.
-    pub(crate) fn forget(&mut self, id: &NodeId, version: Version, now: Moment) -> Option<Name> {
-        let gone = self.alter(id, |entries| entries.remove(id));
-        self.away.forget(now, *id, version);
-        gone.map(|entry| entry.record.statement().name.clone())
-    }
-
-    /// Keeps the total of members in the view and away within [`MEMBERS_MAX`].
-    pub(crate) fn drop_longest_away(&mut self) -> Option<NodeId> {
-        if self.entries.len() + self.away.len() > MEMBERS_MAX { self.away.pop_longest() } else { None }
     }
 
     /// The updates that a peer needs to adopt our belief about a member.
     pub(crate) fn updates(&self, id: &NodeId) -> Vec<Update> {
-        let hearsay = |entry: &&Entry| entry.unverified != Some(Unverified::Remembered);
-        let Some(entry) = self.entries.get(id).filter(hearsay) else { return Vec::new() };
-        let mut updates = vec![Update::Record(entry.record.clone())];
+        let Some(entry) = self.entries.get(id) else { return Vec::new() };
+        let kind = if entry.is_lost() && !entry.is_told() { Update::Offline } else { Update::Record };
+        let mut updates = vec![kind(entry.record.clone())];
         updates.extend(entry.claim(*id).map(Update::Claim));
         updates
     }
@@ -267,9 +264,7 @@ impl View {
     pub(crate) fn parts(&self, bits: u8) -> Vec<u64> {
         let mut parts = vec![Digest::EMPTY; 1 << bits];
         for (id, entry) in &self.entries {
-            if entry.is_told() {
-                parts[usize::from(part_of(id, bits))] += entry.item;
-            }
+            parts[usize::from(part_of(id, bits))] += entry.digest();
         }
         parts.iter().map(|d| d.to_bytes()[..8].iter().fold(0, |sum, &b| sum << 8 | u64::from(b))).collect()
     }
@@ -288,7 +283,7 @@ impl View {
     fn derived(&self, id: &NodeId) -> Derived {
         let Some(entry) = self.entries.get(id) else { return Derived::default() };
         let name = || entry.record.statement().name.clone();
-        Derived { told: entry.is_told().then_some(entry.item), present: entry.is_present().then(name) }
+        Derived { digest: entry.digest(), present: entry.is_present().then(name) }
     }
 
     /// Changes an entry, and updates the derived state.
@@ -297,8 +292,8 @@ impl View {
         let result = change(&mut self.entries);
         let after = self.derived(id);
         self.changed.insert(*id);
-        self.digest -= before.told.unwrap_or(Digest::EMPTY);
-        self.digest += after.told.unwrap_or(Digest::EMPTY);
+        self.digest -= before.digest;
+        self.digest += after.digest;
         if before.present.is_some() != after.present.is_some() {
             self.moved = true;
             if after.present.is_some() {
@@ -324,7 +319,7 @@ impl View {
 #[derive(Debug, Default)]
 struct Derived {
     /// To the digest.
-    told: Option<Digest>,
+    digest: Digest,
     /// To the rings and the names.
     present: Option<Name>,
 }

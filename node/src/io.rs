@@ -4,7 +4,7 @@ use crate::event::Event;
 use chinwag_base::{Address, Lane, Moment, NodeId, Notice, RequestId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
-use chinwag_membership::{Lost, Record};
+use chinwag_membership::{Lost, StoredMembers};
 use std::sync::Arc;
 
 pub use chinwag_membership::Identity;
@@ -27,10 +27,8 @@ pub struct Config {
 pub struct Recovered {
     /// The replicated state: a checkpoint, and the log rows after it.
     pub state: chinwag_gossip::Recovered,
-    /// The address book.
-    pub members: Vec<Record>,
-    /// The notices of the roll.
-    pub notices: Vec<Arc<Notice>>,
+    /// The members and the roll.
+    pub members: StoredMembers,
     /// The index of records.
     pub records: Vec<chinwag_dht::Held>,
 }
@@ -182,11 +180,15 @@ pub enum Output {
         /// The blob.
         id: chinwag_dht::Id,
     },
-    /// Store a member in the address book.
-    Remember(Arc<Record>),
-    /// Delete a member from the address book.
-    Forget(NodeId),
-    /// Store these notices. The roll has changed, and with it the peers that may connect.
+    /// Store this snapshot of members and roll atomically in place of the previous one, then answer the membership with `Stored`. A
+    /// snapshot that still waits for the disk may be skipped.
+    Store {
+        /// Its serial number.
+        serial: u64,
+        /// The snapshot.
+        members: Arc<StoredMembers>,
+    },
+    /// These notices are new. The roll has changed, and with it the peers that may connect.
     Enrol(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {

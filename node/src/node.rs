@@ -21,7 +21,7 @@ pub struct Node {
     awaits: BTreeMap<RequestId, Await>,
     /// The digest of the replica's clock when they were last compared with it.
     clock: Digest,
-    /// Until then, members in the address book that haven't been heard yet count as alive for gossip, so that `--wait
+    /// Until then, stored members that haven't been heard yet count as alive for gossip, so that `--wait
     /// all` right after a start doesn't mean this node alone.
     hope_until: Option<Moment>,
     /// Undecodable and forged frames per peer, since it connected.
@@ -55,11 +55,9 @@ impl Node {
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
         // As long as a decision by silence alone takes.
-        let hope_until = (!recovered.members.is_empty()).then(|| now + config.membership.silence_min);
-        let members =
-            chinwag_membership::Recovered { members: recovered.members, notices: recovered.notices };
+        let hope_until = (!recovered.members.members.is_empty()).then(|| now + config.membership.silence_min);
         let mut node = Node {
-            membership: Membership::new(config.membership, me, members, seed, now),
+            membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
                 config.gossip,
                 replica,
@@ -285,11 +283,12 @@ impl Node {
     /// Drains the cores until all are idle. The output of one may be an input for another.
     fn drain(&mut self, now: Moment) {
         loop {
-            let (mut has_new_members, mut quiet) = (false, true);
+            let mut quiet = true;
             while let Some(output) = self.membership.poll_output() {
                 quiet = false;
-                has_new_members |= self.membership_output(output);
+                self.membership_output(output);
             }
+            self.pass_changed_members(now);
             while let Some(output) = self.gossip.poll_output() {
                 quiet = false;
                 self.gossip_output(output);
@@ -297,9 +296,6 @@ impl Node {
             while let Some(output) = self.dht.poll_output() {
                 quiet = false;
                 self.dht_output(now, output);
-            }
-            if has_new_members {
-                self.pass_changed_members(now);
             }
             let clock = self.gossip.replica().clock_digest();
             if std::mem::replace(&mut self.clock, clock) != clock {
@@ -311,35 +307,19 @@ impl Node {
         }
     }
 
-    /// Passes an output on. Returns whether it reports a change of the members.
-    fn membership_output(&mut self, output: chinwag_membership::Output) -> bool {
-        use chinwag_membership::Event::{Alive, Down, Evicted, Granted, Reaped, Stopped, Suspect};
+    fn membership_output(&mut self, output: chinwag_membership::Output) {
         use chinwag_membership::Output as From;
-        let is_change = matches!(
-            &output,
-            From::Event(
-                Alive { .. }
-                    | Suspect { .. }
-                    | Down { .. }
-                    | Stopped { .. }
-                    | Reaped { .. }
-                    | Granted { .. }
-                    | Evicted { .. }
-            )
-        );
         self.outputs.push_back(match output {
             From::Send { to, lane, message } => send(to, lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
-            From::Remember(record) => Output::Remember(record),
-            From::Forget(id) => Output::Forget(id),
+            From::Store { serial, members } => Output::Store { serial, members },
             From::Enrol(notices) => Output::Enrol(notices),
             From::Departed => Output::Departed,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
             From::Event(event) => Output::Event(Event::Membership(event)),
         });
-        is_change
     }
 
     fn gossip_output(&mut self, output: chinwag_gossip::Output) {
@@ -377,7 +357,7 @@ impl Node {
     /// Passes the whole membership to gossip and DHT.
     fn pass_members(&mut self, now: Moment) {
         self.membership.take_changed();
-        let told = self.membership.members(now).filter_map(|member| self.tell_of(member));
+        let told = self.membership.members(now).map(|member| self.tell_of(member));
         let (members, owners): (Vec<_>, Vec<_>) = told.unzip();
         self.gossip.handle(now, chinwag_gossip::Input::Members { members });
         self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
@@ -385,9 +365,13 @@ impl Node {
 
     /// Passes changed members to gossip and DHT: in a large overlay, few of many.
     fn pass_changed_members(&mut self, now: Moment) {
+        let changed = self.membership.take_changed();
+        if changed.is_empty() {
+            return;
+        }
         let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
-        for id in self.membership.take_changed() {
-            match self.membership.member(now, &id).and_then(|member| self.tell_of(member)) {
+        for id in changed {
+            match self.membership.member(now, &id).map(|member| self.tell_of(member)) {
                 Some((member, owner)) => {
                     members.push(member);
                     owners.push(owner);
@@ -404,17 +388,14 @@ impl Node {
         }
     }
 
-    /// A member as gossip and DHT need it; `None` if it left.
-    fn tell_of(&self, member: Member) -> Option<(chinwag_gossip::Member, chinwag_dht::Member)> {
-        if member.state == State::Stopped {
-            return None;
-        }
+    /// A member as gossip and DHT need it.
+    fn tell_of(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
         let hoped_for = self.hope_until.is_some() && member.unverified && member.heard.is_none();
         let alive = member.state.is_present() || hoped_for;
-        let suspect = member.state == State::Suspect;
+        let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
         let Member { id: node, rtt, generation, role, .. } = member;
         let owner = chinwag_dht::Member { node, alive, suspect, role, rtt };
-        Some((chinwag_gossip::Member { node, alive, generation, role }, owner))
+        (chinwag_gossip::Member { node, alive, stopped, generation, role }, owner)
     }
 }
 

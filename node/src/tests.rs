@@ -204,6 +204,7 @@ impl chinwag_world::World for World {
                 }
                 self.give(id, Gossip::Persisted { batch });
             }
+            Output::Store { serial, .. } => self.give(id, Membership::Stored { serial }),
             Output::PersistRecords { batch, .. } => self.give(id, Dht::Persisted { batch }),
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.connect(id, peer)
@@ -467,10 +468,12 @@ fn excess_waiting_reads_are_refused() {
 #[test]
 fn after_a_start_all_includes_the_address_book() {
     let (mut world, a, b) = pair();
-    let known = (**world.node(a).membership().record()).clone();
+    let record = world.node(a).membership().record().clone();
+    let members = vec![chinwag_membership::StoredMember { record, offline_for: Duration::ZERO }];
+    let members = chinwag_membership::StoredMembers { members, ..Default::default() };
     world.hosts.stop(world.hosts.host_of(&a).unwrap());
     world.links.clear();
-    world.join_as(2, Role::Member, Recovered { members: vec![known], ..Recovered::default() });
+    world.join_as(2, Role::Member, Recovered { members, ..Recovered::default() });
     world.write(b, 1, set("k", "v"), Wait::All);
     world.run(Duration::from_secs(5));
     assert!(world.replies.is_empty(), "the other one may be on its way");

@@ -29,7 +29,7 @@ async fn two_homes_that_share_no_directory_meet_by_an_invite() {
     assert_eq!(alpha.get("answer").await, Ok(register("42")));
     let told = there.type_in("status --json").await.exits(0).json();
     assert_eq!((told["name"].as_str(), told["role"].as_str()), (Some("beta"), Some("member")), "{told}");
-    there.type_in("leave").await.exits(0);
+    there.type_in("stop").await.exits(0);
     drop(guard);
 }
 

@@ -4,16 +4,16 @@ use crate::harness::{Daemon, Ground, agree, eventually, set, so};
 use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 
-async fn is_seen_to_leave(gone: &str, others: &[&Daemon]) {
+async fn is_seen_to_stop(gone: &str, others: &[&Daemon]) {
     for daemon in others {
         daemon.comes_to_see(gone, MemberState::Stopped).await;
-        assert_eq!(daemon.accused(), [""; 0], "leaving is no failure, but {} says so", daemon.name);
+        assert_eq!(daemon.accused(), [""; 0], "a goodbye is no failure, but {} says so", daemon.name);
         assert_eq!(daemon.told("member.stopped")[0].field("name"), gone);
     }
 }
 
 #[tokio::test]
-async fn a_terminated_member_is_known_to_have_left_and_may_return() {
+async fn a_terminated_member_is_known_to_be_stopped_and_may_return() {
     let ground = Ground::new();
     let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write(vec![set("parting", "words")]).await.unwrap();
@@ -23,7 +23,7 @@ async fn a_terminated_member_is_known_to_have_left_and_may_return() {
     let status = gamma.ended().await;
     eprintln!("gamma ended {:?} after SIGTERM", begun.elapsed());
     assert_eq!(status.code(), Some(0));
-    is_seen_to_leave("gamma", &[&alpha, &beta]).await;
+    is_seen_to_stop("gamma", &[&alpha, &beta]).await;
     let counts = alpha.status().await.members;
     assert_eq!((counts.alive, counts.stopped), (2, 1));
     let files: Vec<_> =
@@ -42,7 +42,7 @@ async fn leave_ends_the_daemon_and_tells_the_others() {
     let told = ground.type_in("-n beta leave").await.exits(0);
     assert!(told.out.starts_with("✓ beta has left and ended after "), "{told:?}");
     assert_eq!(beta.ended().await.code(), Some(0));
-    is_seen_to_leave("beta", &[&alpha]).await;
+    is_seen_to_stop("beta", &[&alpha]).await;
     // Two names less to choose from.
     ground.type_in("status").await.exits(0);
 }
@@ -53,7 +53,7 @@ async fn a_daemon_ends_with_the_program_that_started_it() {
     let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
     beta.close_stdin();
     assert_eq!(beta.ended().await.code(), Some(0));
-    is_seen_to_leave("beta", &[&alpha]).await;
+    is_seen_to_stop("beta", &[&alpha]).await;
 }
 
 /// The others expect it back: they keep what it misses, and it is still a member.
@@ -69,10 +69,7 @@ async fn a_stopped_daemon_stays_a_member() {
     let flags = "--listen 127.0.0.1:0";
     told.says(&format!("To start it again: chinwag -n beta up -d --data {} {flags}", data.display()));
     assert_eq!(beta.ended().await.code(), Some(0));
-    // Without a verifier, the verdict is not due before 30 s of silence.
-    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
-    alpha.comes_to_see("beta", MemberState::Down).await;
-    assert!(alpha.told("member.stopped").is_empty());
+    is_seen_to_stop("beta", &[&alpha]).await;
     alpha.write(vec![set("k", "missed")]).await.unwrap();
     beta.start_again().await;
     agree(&[&alpha, &beta]).await;
@@ -120,17 +117,15 @@ async fn a_daemon_keeps_its_name_for_the_next_start() {
     let ground = Ground::new();
     ground.type_in("up -d --data solo --name cy").await.exits(0);
     let guard = Background(&ground);
-    for end in ["stop", "leave"] {
-        ground.type_in(end).await.exits(0).says("chinwag up -d --data ");
-        let told = ground.type_in("up -d --data solo").await.exits(0);
-        assert!(told.out.starts_with("✓ cy is running "), "{told:?}");
-    }
-    ground.type_in("leave").await.exits(0);
+    ground.type_in("stop").await.exits(0).says("chinwag up -d --data ");
+    let told = ground.type_in("up -d --data solo").await.exits(0);
+    assert!(told.out.starts_with("✓ cy is running "), "{told:?}");
+    ground.type_in("stop").await.exits(0);
     // Founded under a name, before any daemon ran.
     ground.type_in("-n dan init home --data other").await.exits(0);
     let told = ground.type_in("up -d --data other").await.exits(0);
     assert!(told.out.starts_with("✓ dan is running "), "{told:?}");
-    ground.type_in("leave").await.exits(0);
+    ground.type_in("stop").await.exits(0);
     drop(guard);
 }
 
@@ -169,7 +164,7 @@ async fn up_in_the_background_is_content_with_a_daemon_that_runs() {
 
 /// The daemon outlives the command that starts it, and one request ends it.
 #[tokio::test]
-async fn a_daemon_in_the_background_answers_until_it_leaves() {
+async fn a_daemon_in_the_background_answers_until_it_stops() {
     let ground = Ground::new();
     let told = ground.type_in("up -d --data solo --name solo").await.exits(0);
     assert!(told.out.starts_with("✓ solo is running (pid "), "{told:?}");
@@ -180,8 +175,8 @@ async fn a_daemon_in_the_background_answers_until_it_leaves() {
         "each line has a date: {log}"
     );
     ground.type_in("set k v").await.exits(0);
-    let told = ground.type_in("leave").await.exits(0);
-    assert!(told.out.starts_with("✓ solo has left and ended after "), "{told:?}");
+    let told = ground.type_in("stop").await.exits(0);
+    assert!(told.out.starts_with("✓ solo has stopped after "), "{told:?}");
     eventually("its entry is gone", async || {
         so(!ground.runtime().join("solo.json").exists(), || "it is there".into())
     })

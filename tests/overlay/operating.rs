@@ -4,7 +4,7 @@
 
 use crate::harness::{Ground, agree, eventually, set, so};
 use crate::transcript::plays;
-use chinwag_api::{ForgetRequest, Kind, MemberState, TracePath, Verdict};
+use chinwag_api::{MemberState, TracePath};
 
 #[tokio::test]
 async fn a_lone_daemons_store_in_text() {
@@ -23,7 +23,7 @@ async fn a_lone_daemons_store_in_text() {
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.
         $ chinwag --json check
-        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"member_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","verdict":"good","message":"[..]","tries":[]},[..]]}
+        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","verdict":"good","message":"[..]","tries":[]},[..]]}
         $ chinwag compact
         the store [..]; [..]
         $ chinwag --json compact
@@ -52,15 +52,6 @@ async fn a_lone_daemons_store_in_text() {
         !   try: chinwag diff NAME    compares it with another member
         ? 2
         $ chinwag diff nobody
-        ! error: no member has the name or id nobody
-        !   try: chinwag members
-        ? 1
-        $ chinwag forget alpha
-        ! error: alpha cannot be forgotten
-        !   a member cannot forget itself; it can leave
-        !   try: chinwag leave
-        ? 4
-        $ chinwag forget nobody
         ! error: no member has the name or id nobody
         !   try: chinwag members
         ? 1
@@ -287,32 +278,23 @@ async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
 }
 
 #[tokio::test]
-async fn a_machine_that_will_not_return_is_forgotten_by_all() {
+async fn a_machine_that_will_not_return_is_evicted_by_name() {
     let ground = Ground::new();
     let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write_everywhere(vec![set("by", "gamma")]).await;
-    let forget = |member: &str| ForgetRequest { member: member.to_owned() };
-    let refused = alpha.client.forget(&forget("gamma")).await.unwrap_err();
-    assert_eq!(refused.kind, Kind::Refused);
-    assert!(refused.because[0].contains("only a member that is down or has left"), "{refused}");
-
     gamma.kill_9();
     alpha.comes_to_see("gamma", MemberState::Down).await;
     beta.comes_to_see("gamma", MemberState::Down).await;
     let diff = ground.cli(["-n", "alpha", "diff", "gamma"]).await.exits(4);
     assert!(diff.err.contains("gamma is down and not connected"), "{diff:?}");
-    let refused = beta.client.forget(&forget("gamma")).await.unwrap_err();
-    assert_eq!(refused.kind, Kind::NotAdmin);
-
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
-    let told = ground.cli(["-n", "alpha", "forget", "gamma"]).await.exits(0);
-    assert_eq!(told.out, "✓ gamma is forgotten; the other members will follow\n");
+    ground.type_in("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {
         eventually("it is shown no more", async || {
             so(daemon.sees("gamma").await.is_none(), || format!("{} sees it", daemon.name))
         })
         .await;
-        assert_eq!(daemon.told("member.forgotten")[0].field("by"), "alpha");
+        assert_eq!(daemon.told("member.evicted")[0].field("by"), "alpha");
         // Nothing waits for it: the log is cut once the two of them agree.
         eventually("its history goes", async || {
             let compacted = daemon.client.compact().await.unwrap();
@@ -321,12 +303,6 @@ async fn a_machine_that_will_not_return_is_forgotten_by_all() {
         .await;
     }
     assert_eq!(beta.get("by").await, Ok(crate::harness::register("gamma")), "its writes stay");
-    assert_eq!(alpha.client.forget(&forget("gamma")).await.unwrap_err().kind, Kind::NoSuchMember);
-
-    gamma.start_again().await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    let check = gamma.client.check(&Default::default()).await.unwrap();
-    assert!(check.healthy && check.findings.iter().all(|f| f.verdict == Verdict::Good), "{check:#?}");
 }
 
 /// For scripts: one frame of the live view, and whether all members agree.

@@ -2,8 +2,8 @@
 
 use super::Client;
 use crate::{
-    Check, CheckQuery, Compacted, Diff, EvictRequest, Evicted, Failure, ForgetRequest, Forgotten,
-    GrantRequest, GrantRow, Grants, LabCut, SnapshotTaken, Trace, paths,
+    Check, CheckQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants,
+    LabCut, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use std::time::Duration;
@@ -47,14 +47,6 @@ impl Client {
     /// `refused` if no lab has started it, or why the daemon could not be asked.
     pub async fn lab_cut(&self, ids: Vec<NodeId>) -> Result<LabCut, Failure> {
         self.post(paths::LAB_CUT, &LabCut { ids }, self.timeout).await
-    }
-
-    /// Forgets a member that is down or has left, here and everywhere.
-    ///
-    /// # Errors
-    /// `not_admin`, `no_such_member`, `refused` if it is there, or why the daemon could not be asked.
-    pub async fn forget(&self, request: &ForgetRequest) -> Result<Forgotten, Failure> {
-        self.post(paths::FORGET, request, self.timeout).await
     }
 
     /// The rights of all members.

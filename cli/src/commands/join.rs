@@ -70,8 +70,8 @@ impl JoinArgs {
         let joined = self.join(context, &client, token, overlay.as_str()).await;
         if joined.is_err() && running.is_none() {
             // The daemon was started for this join only. That it ends is no part of the answer.
-            if let Ok(left) = client.leave().await {
-                let _ = process::ended(&left).await;
+            if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
+                let _ = process::ended(&stopping).await;
             }
         }
         let joined = joined?;

@@ -16,7 +16,6 @@ pub(crate) mod enable;
 pub(crate) mod evict;
 pub(crate) mod explain;
 pub(crate) mod export;
-pub(crate) mod forget;
 pub(crate) mod get;
 pub(crate) mod grant;
 pub(crate) mod grants;
@@ -135,7 +134,6 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Check(args) => args.run(context).await,
         Command::Diff(args) => args.run(context).await,
         Command::Trace(args) => args.run(context).await,
-        Command::Forget(args) => args.run(context).await,
         Command::Evict(args) => args.run(context).await,
         Command::Grant(args) => args.run(context).await,
         Command::Grants(args) => args.run(context).await,

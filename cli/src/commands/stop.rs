@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 
 /// End the daemon; it stays a member of its overlay
 ///
-/// The others see it as down, and keep the writes that it misses. `chinwag up -d` starts it again.
+/// The others see it as stopped at once, and keep the writes that it misses. TERM and Ctrl-C do the same. `chinwag up -d` starts it again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StopArgs {}
 

@@ -209,7 +209,7 @@ async fn writes_need_the_flag() {
     assert_eq!(door.ask("POST", paths::WRITE, "{").await.status, 400);
     assert_eq!(door.ask("POST", paths::WRITE, &" ".repeat(600 * 1024)).await.status, 413);
     for path in
-        [paths::LEAVE, paths::STOP, paths::FORGET, paths::INVITE, paths::JOIN, paths::COMPACT, paths::INIT]
+        [paths::LEAVE, paths::STOP, paths::EVICT, paths::INVITE, paths::JOIN, paths::COMPACT, paths::INIT]
     {
         assert_eq!(door.ask("POST", path, "{}").await.status, 404, "{path}");
     }

@@ -118,7 +118,7 @@ fn some(words: &[String], more: usize) -> String {
 
 fn rows(examined: &Examined) -> Finding {
     let rows = &examined.counts;
-    let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.member_rows + rows.invite_rows;
+    let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
     if examined.bad.is_empty() {
         return Finding::good("rows", format!("{} readable, with the right checksums", n(all, "row")));
     }

@@ -1,6 +1,6 @@
 //! Evicting members, and giving them other grants.
 
-use super::forget::named;
+use super::members::{Named, named};
 use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
 use crate::driver::Command;
@@ -10,7 +10,7 @@ use crate::names;
 use crate::network::admission::Admission;
 use crate::observe::Observer;
 use axum::extract::State;
-use chinwag_api::{EvictRequest, Evicted, Failure, Forgotten, GrantRequest, GrantRow, Grants, Kind, Renewed};
+use chinwag_api::{EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{
     Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError,
 };
@@ -31,29 +31,32 @@ fn papers(engine: &Engine) -> Result<&Papers, Failure> {
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
 }
 
-/// All members with the grants that they show.
+/// All members and former members, with the grants that they show.
 async fn shown(engine: &Engine) -> Result<Vec<(Name, Grant)>, Failure> {
     let look = |node: &Node, _: &Observer, _| {
-        let records = node.membership().records();
+        let records = node.membership().records().chain(node.membership().former_records());
         records.map(|record| (record.statement().name.clone(), record.grant().clone())).collect()
     };
     Ok(engine.look(look).await?)
 }
 
-/// The member that a client names, also one that is no longer shown because it has been away for long.
-async fn find(engine: &Engine, member: String, command: &str) -> Result<Forgotten, Failure> {
+/// The member that a client names, or a former one.
+async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
     match named(engine, member.clone(), command).await {
         Err(failure) if failure.kind == Kind::NoSuchMember => {
-            let members =
-                shown(engine).await?.into_iter().map(|(name, grant)| (grant.node(), name.to_string()));
+            let look = |node: &Node, _: &Observer, _| {
+                let former = node.membership().former_records();
+                former.map(|record| (record.id(), record.statement().name.to_string())).collect::<Vec<_>>()
+            };
+            let members = engine.look(look).await?.into_iter();
             // The root's word also counts for a node that others have evicted, and makes this node an admin.
             let roll = engine.door.roll();
-            let evicted = roll.evicted().map(|eviction| (eviction.node(), eviction.name().to_string()));
+            let evicted = roll.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
             let absent: BTreeMap<NodeId, String> =
                 members.chain(evicted).filter(|(_, name)| *name == member).collect();
             let absent: Vec<(NodeId, String)> = absent.into_iter().collect();
             let id = names::find(&absent, &member)?;
-            Ok(Forgotten { name: member, id, state: None })
+            Ok(Named { name: member, id })
         }
         found => found,
     }
@@ -109,7 +112,7 @@ pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
     let GrantRequest { member, role, for_s } = parse(&body)?;
     let engine = daemon.running().await?;
     let overlay = papers(&engine)?;
-    let Forgotten { name, id, .. } = find(&engine, member, "grant").await?;
+    let Named { name, id } = find(&engine, member, "grant").await?;
     check_end(role, for_s)?;
     engine.is_member()?;
     let until = for_s.map(|s| clock::wall().plus_ms(s.saturating_mul(1_000)));
@@ -165,7 +168,7 @@ pub(super) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
     let EvictRequest { member, root, renew, dry_run } = parse(&body)?;
     let engine = daemon.running().await?;
     let overlay = papers(&engine)?;
-    let Forgotten { name, id, .. } = find(&engine, member, "evict").await?;
+    let Named { name, id } = find(&engine, member, "evict").await?;
     if id == engine.keypair.id() {
         return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave").into());
     }
@@ -196,7 +199,7 @@ pub(super) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
     };
     let after_ms = began.elapsed().as_millis() as u64;
     if !dry_run {
-        engine.storage.write_book().await.map_err(|why| {
+        engine.store_roll().await.map_err(|why| {
             let message = format!("{name} is out, but this machine could not store that");
             Failure::new(Kind::Storage, message)
                 .because(why)

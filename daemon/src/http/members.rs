@@ -3,14 +3,14 @@
 use super::read::standings;
 use super::{Answered, Daemon, Reply, Segment};
 use crate::doctor::span;
-use crate::engine::Unanswered;
+use crate::engine::{Engine, Unanswered};
 use crate::names;
 use crate::network::Path;
 use crate::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{
-    Clue, ClueKind, Explained, Failure, Hindrance, Member, MemberState, Members, Problem, Reach, ReachAnswer,
-    ReachMember, Unheard, Via,
+    Clue, ClueKind, Explained, Failure, Hindrance, Kind, Member, MemberState, Members, Problem, Reach,
+    ReachAnswer, ReachMember, Unheard, Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
@@ -158,6 +158,37 @@ pub(super) fn meant(
     Ok(ReachMember { name: observer.name(&id), id, state: state(found.state) })
 }
 
+/// A node that a client has named.
+pub(super) struct Named {
+    pub(super) name: String,
+    pub(super) id: NodeId,
+}
+
+/// The member that a client names to a command that can't be undone, or any node by its whole id.
+///
+/// # Errors
+/// If there is none, or its name isn't whole.
+pub(super) async fn named(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
+    let typed = member.clone();
+    let found = engine.look(move |node, observer, now| meant(node, observer, now, &typed)).await?;
+    match (found, member.parse::<NodeId>()) {
+        (Ok(found), _) if is_prefix(&member, &found.name) => {
+            let message =
+                format!("to {command} a member takes its whole name, not {}", member.escape_debug());
+            Err(Failure::new(Kind::BadRequest, message).hint(format!("chinwag {command} {}", found.name)))
+        }
+        (Ok(ReachMember { name, id, .. }), _) => Ok(Named { name, id }),
+        // A node may have a grant and no record that has arrived here.
+        (Err(failure), Ok(id)) if failure.kind == Kind::NoSuchMember => Ok(Named { name: member, id }),
+        (Err(failure), _) => Err(failure),
+    }
+}
+
+/// Whether a name was not typed to its end. In a script that runs twice, it may mean another member the second time.
+fn is_prefix(typed: &str, name: &str) -> bool {
+    name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
+}
+
 pub(super) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
     let engine = daemon.running().await?;
     let ask = |request| chinwag_membership::Input::Reach { request };
@@ -173,10 +204,8 @@ pub(super) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
             let shown =
                 ReachMember { name: observer.name(&member.id), id: member.id, state: state(member.state) };
             match member.state {
-                // It answers no more.
-                Standing::Stopped => {}
                 _ if reached.asked.contains(&member.id) => missing.push(shown),
-                Standing::Down => down.push(shown),
+                Standing::Down | Standing::Stopped => down.push(shown),
                 // It came after the call.
                 Standing::Alive | Standing::Suspect => {}
             }

@@ -6,7 +6,6 @@ mod connections;
 mod dht;
 mod diff;
 mod doctor;
-mod forget;
 mod grants;
 mod history;
 mod lab;
@@ -95,7 +94,6 @@ fn router(shared: Arc<Shared>) -> Router {
         .route(paths::CHECK, get(store::check))
         .route(paths::COMPACT, post(store::compact))
         .route(paths::SNAPSHOT, post(store::snapshot))
-        .route(paths::FORGET, post(forget::forget))
         .route(paths::GRANTS, get(grants::grants).post(grants::grant))
         .route(paths::EVICT, post(grants::evict))
         .route(&format!("{}/{{*name}}", paths::DIFF), get(diff::diff))

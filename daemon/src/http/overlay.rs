@@ -239,7 +239,7 @@ async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
 }
 
 pub(super) async fn leave(State(daemon): Daemon) -> Answered<LeaveReply> {
-    Ok(Reply(end(&daemon, Ending::Leave)))
+    Ok(Reply(end(&daemon, Ending::Stop)))
 }
 
 pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {

@@ -8,13 +8,12 @@ use super::database::{ReadError, table};
 use super::invites::OpenInvite;
 use super::rows::Row as _;
 use super::state::{read_copy, read_head, scan_log};
-use super::{CELLS, CHECKPOINT, FORMAT, INVITES, MEMBERS, QUARANTINE, ROLL, ROWS};
+use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
 use super::{guarded, journal, open_database};
 use chinwag_api::{CheckedStore, Failure};
-use chinwag_base::{Key, Notice, ReplicaId};
+use chinwag_base::{Key, ReplicaId};
 use chinwag_crdt::{Audit, Replica, Stock};
 use chinwag_gossip::Recovered;
-use chinwag_membership::Record;
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -111,21 +110,6 @@ fn read(
         bad.extend(
             bad_rows.iter().map(|(position, _, why)| format!("position {position} of the log: {why}")),
         );
-    }
-    if let Some(members) = table(txn, MEMBERS)? {
-        counts.member_rows = members.len()?;
-        for row in members.iter()? {
-            if let Err(why) = Record::from_row(row?.1.value()) {
-                bad.push(format!("a member of the address book: {why}"));
-            }
-        }
-    }
-    if let Some(roll) = table(txn, ROLL)? {
-        for row in roll.iter()? {
-            if let Err(why) = Notice::from_row(row?.1.value()) {
-                bad.push(format!("a notice of the roll: {why}"));
-            }
-        }
     }
     if let Some(invites) = table(txn, INVITES)? {
         counts.invite_rows = invites.len()?;

@@ -6,8 +6,6 @@
 //! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`](chinwag_crdt::Row) of the log |
 //! | `cells` | key, 0, 1, 2 … | both again, and some parts of the key's cell |
 //! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `state` |
-//! | `members` | node id | a member's signed record: the address book |
-//! | `roll` | its place in the roll | a [`Notice`] of the overlay's roll |
 //! | `invites` | the secret's key | what the invite gives, and to whom it was given |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
@@ -47,22 +45,17 @@ pub(crate) use meter::Meter;
 pub(crate) use writer::{Jobs, Storage, Stored};
 
 use chinwag_api::Failure;
-use chinwag_base::{Generation, Notice, ReplicaId, WallTime};
+use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
 use chinwag_gossip::Recovered;
-use chinwag_membership::Record;
 use database::{META, ReadError, SafeDatabase, guarded, open_database, unreadable};
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
-use rows::Row;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
 const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
 const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
-const MEMBERS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("members");
-const ROLL: TableDefinition<&[u8], &[u8]> = TableDefinition::new("roll");
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
@@ -82,12 +75,6 @@ pub(crate) struct Opened {
     pub(crate) store: Store,
     /// The generation opened for this process, durable already.
     pub(crate) generation: Generation,
-    /// The address book.
-    pub(crate) members: Vec<Record>,
-    /// The notices of the roll.
-    pub(crate) notices: Vec<Arc<Notice>>,
-    /// Rows whose checksum was wrong or that did not decode. They are in the quarantine now.
-    pub(crate) bad_rows: Vec<BadRow>,
 }
 
 /// A row that was set aside.
@@ -115,13 +102,8 @@ pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, F
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let ids = guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids).map_err(|e| unreadable(&journal_path(path), &e.to_string()))?;
-    let mut opened = Opened {
-        store: Store { db, journal, path: path.to_owned() },
-        generation: Generation::default(),
-        members: Vec::new(),
-        notices: Vec::new(),
-        bad_rows: Vec::new(),
-    };
+    let mut opened =
+        Opened { store: Store { db, journal, path: path.to_owned() }, generation: Generation::default() };
     guarded(path, || opened.begin(now, entropy))?;
     Ok(opened)
 }
@@ -183,7 +165,7 @@ impl Store {
 }
 
 impl Opened {
-    /// One transaction: the new generation, and every bad row about members moved to the quarantine.
+    /// Stores the new generation in one transaction.
     fn begin(&mut self, now: WallTime, entropy: u32) -> Result<(), ReadError> {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
@@ -197,28 +179,7 @@ impl Opened {
             meta.insert(GENERATION, self.generation.get())?;
             meta.insert(GENERATION_SUM, sum_of(self.generation))?;
 
-            let mut quarantine = txn.open_table(QUARANTINE)?;
-            let tables = [(MEMBERS, "members"), (ROLL, "roll")];
-            for (definition, name) in tables {
-                let mut table = txn.open_table(definition)?;
-                let mut bad = Vec::new();
-                for row in table.iter()? {
-                    let (id, bytes) = row?;
-                    let bytes = bytes.value();
-                    let read = match name {
-                        "members" => Record::from_row(bytes).map(|record| self.members.push(record)),
-                        _ => Notice::from_row(bytes).map(|notice| self.notices.push(Arc::new(notice))),
-                    };
-                    if let Err(why) = read {
-                        bad.push((id.value().to_vec(), bytes.to_vec(), why));
-                    }
-                }
-                for (id, bytes, why) in bad {
-                    quarantine.insert([name.as_bytes(), &id].concat().as_slice(), bytes.as_slice())?;
-                    table.remove(id.as_slice())?;
-                    self.bad_rows.push(BadRow { table: name, why });
-                }
-            }
+            txn.open_table(QUARANTINE)?;
             txn.open_table(INVITES)?;
             txn.open_table(ROWS)?;
             txn.open_table(CELLS)?;

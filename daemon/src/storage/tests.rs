@@ -39,9 +39,9 @@ pub(super) struct Loaded {
 }
 
 pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, Failure> {
-    let Opened { mut store, generation, bad_rows, .. } = super::open(path, now, entropy)?;
-    let (state, more) = store.load()?;
-    Ok(Loaded { store, generation, state, bad_rows: [bad_rows, more].concat() })
+    let Opened { mut store, generation } = super::open(path, now, entropy)?;
+    let (state, bad_rows) = store.load()?;
+    Ok(Loaded { store, generation, state, bad_rows })
 }
 
 /// A store on a disk that fails when it is told to.

@@ -3,27 +3,19 @@
 use super::database::{META, is_for_want_of_room, open_database};
 use super::invites::{self, OpenInvite, Redeemed, Shown};
 use super::replaced::Saved;
-use super::rows::Row as _;
-use super::{
-    CACHE_BYTES, Compacted, FORMAT, INVITES, MEMBERS, Meter, ROLL, Snapshot, Store, journal, replaced, state,
-};
+use super::{CACHE_BYTES, Compacted, FORMAT, INVITES, Meter, Snapshot, Store, journal, replaced, state};
 use crate::clock;
 use crate::health::Progress;
-use crate::lock;
+use chinwag_base::WallTime;
 use chinwag_base::invite::Secret;
-use chinwag_base::limits::{
-    COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS, DISK_PROBE_MS, ROLL_NOTICES_MAX,
-};
-use chinwag_base::{NodeId, Notice, WallTime};
+use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS, DISK_PROBE_MS};
 use chinwag_crdt::{Checkpoint, Replaced, Row};
 use chinwag_gossip::BatchId;
-use chinwag_membership::Record;
-use redb::{ReadableDatabase, ReadableTableMetadata, WriteTransaction};
-use std::collections::BTreeMap;
+use redb::ReadableDatabase;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -52,12 +44,11 @@ pub(crate) enum Stored {
 /// A handle on the writer thread.
 ///
 /// What waits for the thread is bounded without a bound on the channel: the node has one batch at the disk at a time,
-/// the address book keeps only the newest word on each member, and invites are limited by the API's queue and by the
+/// evictions are bounded by the roll, and invites are limited by the API's queue and by the
 /// strangers that are let into the admission exchange.
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     jobs: Sender<Job>,
-    book: Arc<Mutex<Book>>,
     meter: Meter,
     progress: Progress,
 }
@@ -67,29 +58,6 @@ const READERS_EVERY: Duration = Duration::from_millis(5);
 
 /// After so long without work the thread looks for saved values that are too old.
 const IDLE: Duration = Duration::from_secs(600);
-
-/// What is to be written of the members.
-#[derive(Debug, Default)]
-struct Book {
-    /// What the address book is to become, by member: a new record, or none.
-    pages: BTreeMap<NodeId, Option<Box<Record>>>,
-    /// New notices of the roll.
-    notices: Vec<Arc<Notice>>,
-    /// Whether all open invites end.
-    ends_invites: bool,
-}
-
-impl Book {
-    fn is_empty(&self) -> bool {
-        self.pages.is_empty() && self.notices.is_empty() && !self.ends_invites
-    }
-
-    fn append(&mut self, later: Book) {
-        self.pages.extend(later.pages);
-        self.notices.extend(later.notices);
-        self.ends_invites |= later.ends_invites;
-    }
-}
 
 #[derive(Debug)]
 enum Job {
@@ -103,7 +71,8 @@ enum Job {
         checkpoint: Box<Checkpoint>,
         cut: u64,
     },
-    Book(Option<oneshot::Sender<Result<(), String>>>),
+    EndInvites,
+    FlushInvites(oneshot::Sender<Result<(), String>>),
     Close,
     Probe,
     Snapshot,
@@ -152,9 +121,9 @@ impl Jobs {
     /// # Errors
     /// If the system refuses a thread.
     pub(crate) fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
-        let Jobs { queue, stored, storage: Storage { book, meter, progress, .. } } = self;
-        let (pages, lease) = Default::default();
-        let writer = Writer { store, stored, book, pages, lease, meter, progress };
+        let Jobs { queue, stored, storage: Storage { meter, progress, .. } } = self;
+        let writer =
+            Writer { store, stored, must_end_invites: false, lease: Arc::default(), meter, progress };
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
     }
 }
@@ -162,8 +131,8 @@ impl Jobs {
 impl Storage {
     /// A handle on a writer thread that is yet to start, and that will report to `stored`.
     pub(crate) fn new(stored: mpsc::UnboundedSender<Stored>) -> (Self, Jobs) {
-        let ((jobs, queue), (book, meter, progress)) = (channel(), Default::default());
-        let storage = Storage { jobs, book, meter, progress };
+        let ((jobs, queue), (meter, progress)) = (channel(), Default::default());
+        let storage = Storage { jobs, meter, progress };
         (storage.clone(), Jobs { queue, stored, storage })
     }
 
@@ -207,42 +176,19 @@ impl Storage {
         self.send(Job::Compact { cut, reply });
     }
 
-    /// Keeps a member in the address book.
-    pub(crate) fn remember(&self, record: Record) {
-        self.turn_page(record.id(), Some(Box::new(record)));
+    /// Ends all open invites. If the disk refuses, they end with the next transaction, before any is redeemed.
+    pub(crate) fn end_invites(&self) {
+        self.send(Job::EndInvites);
     }
 
-    /// Removes a member from the address book.
-    pub(crate) fn forget(&self, id: NodeId) {
-        self.turn_page(id, None);
-    }
-
-    /// Keeps notices of the roll, and ends all open invites if that is asked for.
-    pub(crate) fn enrol(&self, notices: Vec<Arc<Notice>>, ends_invites: bool) {
-        self.add_to_book(Book { notices, ends_invites, ..Book::default() });
-    }
-
-    /// Waits until all that was given for the address book and the roll is durable.
+    /// Waits until the end of the invites is durable.
     ///
     /// # Errors
-    /// If the disk refuses. It is tried again with the next page.
-    pub(crate) async fn write_book(&self) -> Result<(), String> {
+    /// If the disk refuses.
+    pub(crate) async fn flush_invites(&self) -> Result<(), String> {
         let (reply, answer) = oneshot::channel();
-        self.send(Job::Book(Some(reply)));
+        self.send(Job::FlushInvites(reply));
         answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
-    }
-
-    fn turn_page(&self, id: NodeId, page: Option<Box<Record>>) {
-        self.add_to_book(Book { pages: BTreeMap::from([(id, page)]), ..Book::default() });
-    }
-
-    fn add_to_book(&self, later: Book) {
-        let mut book = lock(&self.book);
-        let first = book.is_empty();
-        book.append(later);
-        if first {
-            self.send(Job::Book(None));
-        }
     }
 
     /// Opens an invite. `Ok(false)`: too many are open.
@@ -284,9 +230,8 @@ impl Storage {
 pub(super) struct Writer {
     pub(super) store: Store,
     stored: mpsc::UnboundedSender<Stored>,
-    book: Arc<Mutex<Book>>,
-    /// Taken from the book and not durable yet.
-    pages: Book,
+    /// Whether the disk has refused a [`Job::EndInvites`].
+    must_end_invites: bool,
     /// Held by everybody who reads a snapshot.
     pub(super) lease: Arc<()>,
     meter: Meter,
@@ -313,8 +258,9 @@ impl Writer {
                 jobs.push(job);
             }
             let ends = jobs.iter().any(|job| matches!(job, Job::Close));
-            // A page that could not be written waits here for the next turn of the book.
-            self.pages.append(std::mem::take(&mut *lock(&self.book)));
+            if std::mem::take(&mut self.must_end_invites) {
+                jobs.insert(0, Job::EndInvites);
+            }
             let mut saved = Vec::new();
             let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job, &mut saved)).collect();
             if jobs.is_empty() {
@@ -392,6 +338,10 @@ impl Writer {
                     result.map_or_else(Stored::CheckpointFailed, |()| Stored::Checkpointed)
                 }
                 Job::Probe => Stored::Probed(result),
+                Job::EndInvites => {
+                    self.must_end_invites = result.is_err();
+                    continue;
+                }
                 Job::AddInvite { added, reply, .. } => {
                     let _ = reply.send(result.map(|()| added));
                     continue;
@@ -400,11 +350,8 @@ impl Writer {
                     let _ = reply.send(result.map(|()| redeemed));
                     continue;
                 }
-                Job::Book(reply) => {
-                    if result.is_ok() {
-                        self.pages = Book::default();
-                    }
-                    reply.map(|reply| reply.send(result));
+                Job::FlushInvites(reply) => {
+                    let _ = reply.send(result);
                     continue;
                 }
                 Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
@@ -461,27 +408,14 @@ impl Writer {
             match job {
                 Job::Commit { first, rows, .. } => state::append(&txn, (*first..).zip(&*rows))?,
                 Job::Checkpoint { checkpoint, cut } => state::write(&txn, checkpoint, *cut)?,
-                Job::Book(_) => {
-                    let mut members = txn.open_table(MEMBERS)?;
-                    for (id, page) in &self.pages.pages {
-                        let id = id.as_bytes().as_slice();
-                        match page {
-                            Some(record) => members.insert(id, record.to_row().as_slice())?,
-                            None => members.remove(id)?,
-                        };
-                    }
-                    if self.pages.ends_invites {
-                        txn.open_table(INVITES)?.retain(|_, _| false)?;
-                    }
-                    enrol(&txn, &self.pages.notices)?;
-                }
+                Job::EndInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
                 Job::AddInvite { secret, invite, now, added, .. } => {
                     *added = invites::add(&txn, secret, invite, *now)?;
                 }
                 Job::Redeem { shown, now, redeemed, .. } => *redeemed = invites::redeem(&txn, shown, *now)?,
                 // Done before or after.
-                Job::Close | Job::Snapshot | Job::Compact { .. } => {}
+                Job::Close | Job::Snapshot | Job::Compact { .. } | Job::FlushInvites(_) => {}
             }
         }
         match jobs.iter().filter_map(Job::drains_after).max() {
@@ -514,18 +448,4 @@ impl Writer {
             std::thread::sleep(READERS_EVERY);
         }
     }
-}
-
-/// Stores notices in the order in which the roll keeps them, and as many.
-fn enrol(txn: &WriteTransaction, notices: &[Arc<Notice>]) -> Result<(), redb::Error> {
-    let mut roll = txn.open_table(ROLL)?;
-    for notice in notices {
-        let (rank, is_grant, digest) = notice.place();
-        let key = [&[rank as u8, is_grant.into()], &digest.to_bytes()[..]].concat();
-        roll.insert(key.as_slice(), notice.to_row().as_slice())?;
-        if roll.len()? > ROLL_NOTICES_MAX as u64 {
-            roll.pop_last()?;
-        }
-    }
-    Ok(())
 }

@@ -281,7 +281,7 @@ impl World {
         let member = |n: usize| {
             let generation = Generation::new(self.nodes[n].life);
             let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
-            Member { node: id(n), alive: self.is_up(n), generation, role }
+            Member { node: id(n), alive: self.is_up(n), stopped: false, generation, role }
         };
         (0..self.nodes.len()).map(member).collect()
     }

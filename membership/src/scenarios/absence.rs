@@ -1,15 +1,15 @@
 //! Long absences, goodbyes across restarts, false deaths, and repeated accusations.
 
-use crate::harness::{Network, World, identity, ms, overlay, record, s};
+use crate::harness::{Network, World, as_admin, identity, keypair, ms, overlay, record, s};
 use crate::*;
-use chinwag_base::{Core, Moment, NodeId};
+use chinwag_base::{Core, Grant, Moment, NodeId, Role};
 
 const HOUR: u64 = 3_600;
 
-/// A network with a retention time of ten minutes, so that a long absence takes little virtual time.
+/// A network in which ten minutes are a long absence.
 fn impatient(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
-    network.config.retention = s(600);
+    network.config.long_absence = s(600);
     network.grow(count, s(5))
 }
 
@@ -31,7 +31,7 @@ fn downs(network: &Network, of: usize) -> usize {
 
 /// A laptop that was away for weeks, and two halves that have convicted each other.
 #[test]
-fn members_that_are_no_longer_shown_find_each_other() {
+fn members_find_each_other_after_a_long_absence() {
     for (count, seeds) in [(4, 5), (10, 3)] {
         let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| *n < 3 || *n < count / 2);
         for seed in 0..seeds {
@@ -39,8 +39,7 @@ fn members_that_are_no_longer_shown_find_each_other() {
             network.part(&left, &right);
             network.run(s(HOUR / 2));
             for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
-                assert!(network.state(l, r).is_none() && network.state(r, l).is_none());
-                assert!(network.nodes[l].book.contains_key(&network.id(r)), "but not struck");
+                assert_eq!([network.state(l, r), network.state(r, l)], [Some(State::Down); 2]);
             }
             network.cut.clear();
             let back = network.wait_for(s(15 * 60), Network::is_complete);
@@ -62,46 +61,131 @@ fn members_that_are_no_longer_shown_find_each_other() {
 #[test]
 fn a_member_that_is_away_is_dialled_rarely() {
     let (mut alone, friend, now) =
-        alone_with_a_memory(Config { retention: s(600), ..Config::new(overlay()) });
+        alone_with_a_memory(Config { long_absence: s(600), ..Config::new(overlay()) });
     let mut dials = Vec::new();
-    run(&mut alone, now, now + s(6 * HOUR), |alone, at, output| match output {
-        Output::Dial { peer, .. } => {
+    run(&mut alone, now, now + s(6 * HOUR), |alone, at, output| {
+        if let Output::Dial { peer, .. } = output {
             dials.push(at);
             alone.handle(at, Input::DialFailed { peer, why: DialFailure::TimedOut });
         }
-        Output::Forget(id) => panic!("{id} is struck"),
-        _ => {}
     });
-    assert!(alone.member(now + s(6 * HOUR), &friend).is_none());
+    assert_eq!(alone.member(now + s(6 * HOUR), &friend).unwrap().offline_for, Some(s(6 * HOUR)));
     let gap = |from: u64, to: u64| {
         let gaps: Vec<_> =
             dials.windows(2).filter(|d| d[0] >= now + s(from) && d[1] <= now + s(to)).collect();
         gaps.iter().map(|d| d[1].since(d[0])).max().unwrap()
     };
-    assert!(gap(0, 600) <= s(76), "a minute while it is shown");
-    assert!(gap(600, 900) <= s(165), "then growing");
+    assert!(gap(0, 600) <= s(76), "a minute at first");
     assert!((s(450)..=s(751)).contains(&gap(2 * HOUR, 6 * HOUR)), "to ten minutes");
 }
 
-/// Found by the model checker: a record older than the last one we know is no sign of life.
+/// Four members, of which 1 is stopped and 2 is down.
+fn mostly_offline(seed: u64) -> Network {
+    let mut network = Network::new(Profile::Lan, seed);
+    network.admins.insert(0);
+    let mut network = network.grow(4, s(5));
+    network.handle(1, Input::Stop);
+    network.run(s(1));
+    network.kill(1);
+    network.kill(2);
+    network.run(s(10));
+    network
+}
+
+/// Node `n`, invited by node 0.
+fn invitee(n: usize) -> Identity {
+    let admin = as_admin(identity(0, 1));
+    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(n).id(), Role::Member, None).unwrap();
+    Identity { grant, ..identity(n, 1) }
+}
+
 #[test]
-fn an_unheard_member_does_not_return_with_an_older_record() {
-    let (mut alone, friend, now) =
-        alone_with_a_memory(Config { retention: s(600), ..Config::new(overlay()) });
-    let later = now + s(HOUR);
-    run(&mut alone, now, later, |alone, at, output| {
-        if let Output::Dial { peer, .. } = output {
-            alone.handle(at, Input::DialFailed { peer, why: DialFailure::TimedOut });
+fn a_newcomer_learns_of_offline_members_and_never_takes_them_for_alive() {
+    for inviter_has_restarted in [false, true] {
+        let mut network = mostly_offline(1);
+        network.kill(3);
+        if inviter_has_restarted {
+            network.kill(0);
+            network.restart(0, 0);
         }
-    });
-    assert!(alone.member(later, &friend).is_none());
-    let mut hear_of_life = |generation| {
-        let message = Message::News(vec![Update::Record(record(1, generation, 1))]);
-        alone.handle(later, Input::Message { from: identity(2, 1).keypair.id(), message });
-        alone.member(later, &friend).map(|member| member.state)
-    };
-    assert_eq!(hear_of_life(0), None, "an earlier life");
-    assert_eq!(hear_of_life(1), Some(State::Alive), "the life that was known");
+        network.run(s(60));
+        let newcomer = network.add_as(invitee(4));
+        assert!(!network.membership(newcomer).knows_all_members());
+        network.seed(newcomer, 0);
+        network.wait_for(s(1), |network| network.membership(newcomer).knows_all_members());
+        let states = [1, 2].map(|n| network.state(newcomer, n));
+        assert_eq!(states, [Some(State::Stopped), Some(State::Down)]);
+        assert_eq!(network.membership(newcomer).records().count(), 5);
+        network.run(s(60));
+        let offline = [network.id(1), network.id(2)];
+        let is_sign_of_life = |(_, n, event): &(Moment, usize, Event)| {
+            *n == newcomer && matches!(event, Event::Alive { id, .. } if offline.contains(id))
+        };
+        assert!(!network.events.iter().any(is_sign_of_life));
+        assert_eq!(network.membership(newcomer).digest(), network.membership(0).digest());
+    }
+}
+
+#[test]
+fn a_newcomer_that_restarts_before_it_has_the_list_still_lacks_it() {
+    let mut network = mostly_offline(2);
+    let newcomer = network.add_as(invitee(4));
+    network.tell(newcomer, 0, Update::Record(network.record(0)));
+    network.cut.extend([(newcomer, 0), (newcomer, 3)]);
+    network.run(s(30));
+    network.kill(newcomer);
+    network.restart(newcomer, 4);
+    assert_eq!(network.membership(newcomer).records().count(), 2);
+    assert!(!network.membership(newcomer).knows_all_members());
+}
+
+#[test]
+fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards() {
+    for says_goodbye in [false, true] {
+        let mut network = Network::grown(Profile::Lan, 3, 4, s(5));
+        network.part(&[0, 1, 4], &[2, 3]);
+        network.add(4);
+        network.seed(4, 0);
+        network.run(s(5));
+        if says_goodbye {
+            network.handle(4, Input::Stop);
+            network.run(s(1));
+        }
+        network.kill(4);
+        network.run(s(5));
+        network.cut.clear();
+        let expected = Some(if says_goodbye { State::Stopped } else { State::Down });
+        network.wait_for(s(90), |network| (0..4).all(|n| network.state(n, 4) == expected));
+    }
+}
+
+#[test]
+fn two_members_that_stopped_together_find_each_other_again() {
+    let mut network = Network::grown(Profile::Lan, 4, 2, s(5));
+    (0..2).for_each(|n| network.handle(n, Input::Stop));
+    network.run(s(1));
+    (0..2).for_each(|n| network.kill(n));
+    (0..2).for_each(|n| network.restart(n, n));
+    network.wait_for(s(2), Network::is_complete);
+}
+
+#[test]
+fn the_time_offline_is_summed_over_restarts_and_ends_with_a_return() {
+    let mut network = mostly_offline(5);
+    let hours =
+        |network: &Network| network.belief(0, 1).unwrap().offline_for.map(|time| time.as_secs() / HOUR);
+    network.kill(3);
+    network.run(s(2 * HOUR));
+    network.handle(0, Input::Stop);
+    network.run(s(1));
+    network.kill(0);
+    network.run(s(100 * HOUR));
+    network.restart(0, 0);
+    network.run(s(HOUR));
+    assert_eq!(hours(&network), Some(3), "only while this node ran");
+    network.restart(1, 1);
+    network.run(s(2));
+    assert_eq!(hours(&network), None);
 }
 
 #[test]
@@ -122,9 +206,8 @@ fn a_goodbye_survives_a_restart() {
     assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
     network.tell(0, 2, Update::Record(record(1, 1, 1)));
     assert_eq!(network.state(0, 1), Some(State::Stopped), "old news does not bring it back");
-    network.run(s(400));
-    assert!([1, 2].iter().all(|&n| network.state(0, n).is_none()));
-    assert!(network.nodes[0].book.is_empty(), "in time it is forgotten");
+    network.run(s(2 * HOUR));
+    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "no timer removes a member");
 }
 
 #[test]
@@ -194,7 +277,8 @@ fn repeated_accusations_are_refuted_a_few_times_a_second() {
 fn alone_with_a_memory(config: Config) -> (Membership, NodeId, Moment) {
     let now = Moment::from_millis(1);
     let friend = record(1, 1, 1);
-    let recovered = Recovered { members: vec![(*friend).clone()], ..Recovered::default() };
+    let members = vec![StoredMember { record: friend.clone(), offline_for: s(0) }];
+    let recovered = StoredMembers { members, ..StoredMembers::default() };
     (Membership::new(config, identity(0, 1), recovered, 1, now), friend.id(), now)
 }
 
@@ -217,11 +301,13 @@ fn run(
 }
 
 #[test]
-fn a_members_page_is_written_once_a_second_and_ends_with_its_last_record() {
+fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
     let (mut alone, from, mut now) = alone_with_a_memory(Config::new(overlay()));
     let mut pages: Vec<(Moment, u64)> = Vec::new();
     let mut note = |at: Moment, output: Output| match output {
-        Output::Remember(record) => pages.push((at, record.version().incarnation.get())),
+        Output::Store { members, .. } => {
+            pages.push((at, members.members[0].record.version().incarnation.get()))
+        }
         Output::Departed => pages.push((at, 0)),
         _ => {}
     };
@@ -235,8 +321,8 @@ fn a_members_page_is_written_once_a_second_and_ends_with_its_last_record() {
         run(&mut alone, now, now + ms(10), |_, at, out| note(at, out));
         now += ms(10);
     }
-    run(&mut alone, now, now + s(2), |_, at, out| note(at, out));
-    now += s(2);
+    run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
+    now += ms(1_200);
     // The last record before the process exits.
     (303..=305).for_each(|incarnation| say(&mut alone, now, incarnation));
     alone.handle(now, Input::Stop);
@@ -244,6 +330,6 @@ fn a_members_page_is_written_once_a_second_and_ends_with_its_last_record() {
     let [rest @ .., (_, last), (_, 0)] = &pages[..] else { panic!("{pages:?}") };
     assert_eq!(*last, 305);
     assert!((4..=6).contains(&rest.len()), "{pages:?}");
-    assert!(rest[..rest.len() - 1].windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{pages:?}");
-    assert_eq!(rest[rest.len() - 2].1, 302, "{pages:?}");
+    assert!(rest.windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{pages:?}");
+    assert_eq!(rest[rest.len() - 1].1, 302, "{pages:?}");
 }

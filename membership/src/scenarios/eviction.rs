@@ -62,7 +62,8 @@ fn an_evicted_member_is_out_everywhere_within_a_second_and_stays_out() {
         network.run(s(60));
         assert!(is_out(&network));
         assert_eq!(evictions(&network, 7), 30, "one event on each member, and one on the node itself");
-        assert!(network.running().iter().all(|n| !network.nodes[*n].book.contains_key(&gone) || *n == 7));
+        network.restart(3, 3);
+        assert!(is_out(&network), "also after a restart");
     }
 }
 
@@ -118,23 +119,6 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
 }
 
 #[test]
-fn an_appointed_admin_forgets_members_until_it_is_evicted() {
-    let mut network = grown(4, 5);
-    let appointed = grant(&founder(), 1, Role::Admin);
-    network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(appointed.clone()))]));
-    network.run(s(2));
-    assert_eq!(network.belief(3, 1).unwrap().role, Role::Admin);
-    network.vanish(4);
-    network.run(s(15));
-    evict(&mut network, 1);
-    network.run(s(2));
-    let belief = network.record(4).version();
-    let order = Order::sign(&keypair(1), appointed, network.id(4), belief);
-    network.tell(2, 3, Update::Forget(Arc::new(order)));
-    assert_eq!(network.state(2, 4), Some(State::Down));
-}
-
-#[test]
 fn a_forged_notice_is_refused() {
     let mut network = grown(5, 3);
     let member = identity(1, 1);
@@ -174,8 +158,10 @@ fn a_guest_is_out_when_its_time_is_over_until_it_is_prolonged() {
     tell_time(&mut network, 5_000);
     assert_eq!([0, 1, 2].map(|n| network.state(n, 3)), [None; 3]);
     assert!(!network.membership(0).is_connected(&network.id(3)));
+    tell_time(&mut network, 4_000);
+    assert!(network.is_complete(), "a clock that is set right admits it again");
+    tell_time(&mut network, 5_000);
     network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(until(60_000)))]));
-    network.seed(3, 0);
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());
 }

@@ -1,7 +1,7 @@
 //! Cut links, stalls, partitions, loss: no healthy member is convicted, and the overlay heals.
 
 use crate::harness::{Network, World, identity, ms, overlay, s};
-use crate::{Config, Event, Input, Membership, Profile, Recovered, State, Update};
+use crate::{Config, Event, Input, Membership, Profile, State, StoredMembers, Update};
 
 #[test]
 fn a_link_cut_one_way_causes_no_accusation() {
@@ -162,7 +162,7 @@ fn what_news_missed_is_found_by_digests() {
     let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
     // Only node 1 learns of an unreachable member, and its news is lost.
     let stranger =
-        Membership::new(Config::new(overlay()), identity(9, 1), Recovered::default(), 1, network.now());
+        Membership::new(Config::new(overlay()), identity(9, 1), StoredMembers::default(), 1, network.now());
     let id = stranger.me();
     network.tell(1, 0, Update::Record(stranger.record().clone()));
     network.membership_mut(1).news.forget(&id);

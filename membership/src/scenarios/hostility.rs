@@ -1,4 +1,4 @@
-//! Forged records, incarnation jumps, ghosts, duplicate names, and random frames.
+//! Forged records, incarnation jumps, old records, duplicate names, and random frames.
 
 use crate::harness::{Network, World, identity, keypair, overlay, record, root, s};
 use crate::*;
@@ -80,35 +80,27 @@ fn incarnations_rise_by_bounded_steps() {
 }
 
 #[test]
-fn ghosts_do_not_return() {
-    let mut network = Network::new(Profile::Lan, 1);
-    network.config.retention = s(600);
-    let mut network = network.grow(4, s(5));
+fn an_old_record_does_not_revive_a_member() {
+    let mut network = Network::grown(Profile::Lan, 1, 4, s(5));
     let old = network.membership(3).record().clone();
     network.kill(3);
     network.run(s(5));
-    assert_eq!(network.state(1, 3), Some(State::Down));
-    network.run(s(620));
-    assert_eq!(network.state(1, 3), None, "reaped");
-    assert!(network.events.iter().any(|(_, n, e)| *n == 1 && matches!(e, Event::Reaped { .. })));
     network.tell(1, 0, Update::Record(old));
-    network.run(s(5));
-    assert_eq!(network.state(1, 3), None, "an old record of it is a ghost");
+    assert_eq!(network.state(1, 3), Some(State::Down));
     network.restart(3, 3);
     network.run(s(5));
     assert_eq!(network.state(1, 3), Some(State::Alive), "a real return has a new generation");
 }
 
 #[test]
-fn news_of_an_unknown_dead_member_is_ignored() {
+fn a_peer_cannot_make_a_live_member_offline_with_its_record() {
     let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
-    let left = Statement { standing: Standing::Stopped, ..statement(9, 1, 1) };
-    network.tell(1, 0, Update::Record(Arc::new(Record::sign_statement(&keypair(9), grant(9), left))));
-    let version =
-        Version { generation: Generation::new(1), incarnation: Incarnation::new(1), state: State::Down };
-    network.tell(1, 0, Update::Brief(Brief { id: keypair(9).id(), version }));
-    network.run(s(2));
-    assert!(network.membership(1).member(network.now(), &keypair(9).id()).is_none());
+    network.tell(1, 0, Update::Offline(network.record(2)));
+    network.tell(1, 0, Update::Offline(record(2, 1, 9)));
+    assert_eq!(network.state(1, 2), Some(State::Alive));
+    let forged = Record::sign_statement(&keypair(0), grant(9), statement(9, 1, 1));
+    network.tell(1, 0, Update::Offline(Arc::new(forged)));
+    assert_eq!(network.membership(1).records().count(), 3);
 }
 
 #[test]
@@ -321,7 +313,7 @@ proptest! {
         let me = identity(0, 2);
         let id = me.keypair.id();
         let mut now = Moment::from_millis(1);
-        let mut membership = Membership::new(Config::new(overlay()), me, Recovered::default(), 1, now);
+        let mut membership = Membership::new(Config::new(overlay()), me, StoredMembers::default(), 1, now);
         for (from, message, wait) in frames {
             if from != id {
                 membership.handle(now, Input::Connected { peer: from });

@@ -97,7 +97,9 @@ impl Reader<'_> {
             "member.suspect" => self.believed(row, State::Suspect)?,
             "member.down" => self.believed(row, State::Down)?,
             "member.stopped" => self.believed(row, State::Stopped)?,
-            "member.reaped" => Fact::Reaped { host: self.host, about: (self.host_of)(row.field("name"))? },
+            "member.left" | "member.evicted" | "member.expired" => {
+                Fact::Reaped { host: self.host, about: (self.host_of)(row.field("name"))? }
+            }
             "write.applied" => Fact::Applied {
                 host: self.host,
                 key: row.field("key").parse().ok()?,

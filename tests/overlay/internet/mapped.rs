@@ -26,7 +26,7 @@ async fn a_port_mapping_connects_hard_nats_and_ends_with_the_daemon() {
             let is_renewed = async || so(matches!(gateway.requests()[..], [(2..), (2..)]), String::new);
             eventually("both ports are renewed", is_renewed).await;
         }
-        bob.type_in("leave").await.exits(0);
+        bob.type_in("stop").await.exits(0);
         assert_eq!(gateway.requests(), [0; 0], "{protocol}");
     }
 }

@@ -156,7 +156,7 @@ pub async fn member(args: &[String]) -> Result<()> {
         ["chinwag", ip, data, name, invite] => {
             let daemon = ours::join(ip.parse()?, Path::new(data), name, invite.parse()?).await?;
             let belonged = belong().await;
-            daemon.leave().await;
+            daemon.stop().await;
             belonged
         }
         _ => bail!("a member needs other arguments"),

@@ -4,7 +4,7 @@
 
 use chinwag_api::{
     Bytes, Cell, Change, Check, Compacted, DhtBlob, DhtCell, DhtFound, DhtRecords, DhtWrite, DhtWritten,
-    Diff, Digest, Doctor, Failure, ForgetRequest, Forgotten, InitRequest, InviteReply, InviteRequest,
+    Diff, Digest, Doctor, Failure, EvictRequest, Evicted, InitRequest, InviteReply, InviteRequest,
     JoinReply, JoinRequest, Keys, Members, NodeEvent, Status, Trace, WriteReply, WriteRequest,
 };
 use chinwag_fuzz::assert_tame;
@@ -41,8 +41,8 @@ fuzz_target!(|bytes: &[u8]| {
         22 => read::<Vec<Bytes>>(json),
         23 => read::<Digest>(json),
         24 => read::<Compacted>(json),
-        25 => read::<ForgetRequest>(json),
-        26 => read::<Forgotten>(json),
+        25 => read::<EvictRequest>(json),
+        26 => read::<Evicted>(json),
         27 => read::<Diff>(json),
         28 => read::<Trace>(json),
         _ => read::<Check>(json),

@@ -452,7 +452,7 @@ impl World {
                 let _ = format!("{event:?}");
                 None
             }
-            Output::Remember(_) | Output::Forget(_) | Output::Enrol(_) | Output::Departed => None,
+            Output::Store { .. } | Output::Enrol(_) | Output::Departed => None,
         }
     }
 

@@ -69,17 +69,7 @@ fn the_worse_of_two_accusations_counts() {
 
 #[test]
 fn a_suspicion_does_not_override_a_goodbye() {
-    println!("{}", refuted(SuspectOverridesLeft, STAY_DEAD));
-}
-
-#[test]
-fn ghosts_do_not_return() {
-    println!("{}", refuted(GhostsReturn, STAY_AWAY));
-}
-
-#[test]
-fn unheard_members_do_not_return_with_an_older_record() {
-    println!("{}", refuted(UnheardReturnAsTheyWere, RISE));
+    println!("{}", refuted(SuspectOverridesStopped, STAY_DEAD));
 }
 
 #[test]

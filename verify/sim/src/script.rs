@@ -10,7 +10,7 @@
 //! | `run TIME [frames \| WORD…]` | advances time; prints events and received frames: all, or those with one of these words |
 //! | `quietly TIME` | advances time without output |
 //! | `kill H`, `power-cut H`, `leave H`, `pause H`, `resume H`, `start H [wiped\|rolled-back]`, `snapshot H` | a fault on a host |
-//! | `forget H ABOUT` | a client of H, which must be the admin n0, orders a member to be forgotten |
+//! | `evict H` | the admin n0 evicts a member |
 //! | `cut A B`, `mend A B`, `partition A…`, `mend-all`, `reset A B` | a fault in the network |
 //! | `set H KEY VALUE`, `delete H KEY`, `add H KEY ELEMENT`, `remove H KEY ELEMENT`, `count H KEY N` | a client writes, without waiting for the answer |
 //! | `hold H KIND` | delays frames of this kind (`push`, `chunk`, …) before H receives them |
@@ -23,7 +23,7 @@ use crate::plan::{Action, NetworkPlan, Plan, Transport};
 use crate::sabotage::Saboteur;
 use crate::words::{self, Line};
 use crate::world::World;
-use chinwag_base::{Key, Moment, RequestId, Value};
+use chinwag_base::{Key, Moment, Value};
 use chinwag_crdt::{Op, Read};
 use chinwag_membership::Profile;
 use chinwag_node::Input;
@@ -163,12 +163,7 @@ impl Stage {
             }
             ("show", [host, keys @ ..]) => return show(world, find(world, host)?, keys.first().copied()),
             ("members", [host]) => return members(world, find(world, host)?),
-            ("forget", [host, about]) => {
-                let (host, about) = (find(world, host)?, find(world, about)?);
-                // The result shows in the members' beliefs, so the answer isn't awaited.
-                let request = RequestId(u64::MAX);
-                world.give(host, chinwag_membership::Input::Forget { request, id: world.id_of(about) });
-            }
+            ("evict", [host]) => world.evict(find(world, host)?),
             ("set" | "delete" | "add" | "remove" | "count", [host, key, value @ ..]) => {
                 let op = op(name, key, value.first().copied())?;
                 let host = find(world, host)?;

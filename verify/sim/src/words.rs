@@ -39,6 +39,9 @@ pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static
             Membership::Call(_) => "call",
             Membership::Answer(_) => "answer",
             Membership::Notices(_) => "notices",
+            Membership::ViewEnd => "view-end",
+            Membership::Leaving { .. } => "leaving",
+            Membership::LeavingAck { .. } => "leaving-ack",
         },
         Frame::Gossip(message) => message.name(),
         Frame::Dht(_) => "record",
@@ -100,6 +103,9 @@ fn of_frame(world: &World, frame: &Frame) -> String {
             Membership::Hello(_) => "hello".to_owned(),
             Membership::Summary(_) => "view summary".to_owned(),
             Membership::Parts(_) => "view parts".to_owned(),
+            Membership::ViewEnd => "end of view".to_owned(),
+            Membership::Leaving { .. } => "leaving".to_owned(),
+            Membership::LeavingAck { is_leaving, .. } => format!("leaving too: {is_leaving}"),
             Membership::Call(call) => format!("call of {}", name(world, &call.caller)),
             Membership::Notices(notices) => {
                 let about: Vec<String> = notices.iter().map(|notice| name(world, &notice.node())).collect();
@@ -138,7 +144,7 @@ fn of_update(world: &World, update: &Update) -> String {
             format!("{} {} {}", name(world, &record.id()), version.state, version.incarnation)
         }
         Update::Brief(brief) => format!("{} known", name(world, &brief.id)),
-        Update::Forget(order) => format!("forget {}", name(world, &order.id)),
+        Update::Offline(record) => format!("offline member {}", name(world, &record.id())),
         Update::Claim(claim) => format!("{} {:?}", name(world, &claim.id), claim.verdict).to_lowercase(),
     }
 }
@@ -161,7 +167,8 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
             }
             M::Tagged { id, tags, .. } => format!("{} has the tags {tags:?}", name(world, id)),
             M::Stopped { id, .. } => format!("{} has stopped", name(world, id)),
-            M::Reaped { id, .. } => format!("forgets {}", name(world, id)),
+            M::Left { id, .. } => format!("{} has left", name(world, id)),
+            M::Expired { id, .. } => format!("the grant of {} has ended", name(world, id)),
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),

@@ -16,7 +16,7 @@ use super::options::{Delivery, Setting};
 use super::{Overlay, Suspicions, Traffic};
 use chinwag_base::{Lane, Moment, NodeId};
 use chinwag_membership::{
-    Config, DialFailure, Event, Input, Lost, Membership, Message, Output, RecordPool, Recovered,
+    Config, DialFailure, Event, Input, Lost, Membership, Message, Output, RecordPool, StoredMembers,
 };
 use chinwag_world::{Due, Hosts};
 use rand::RngExt as _;
@@ -119,7 +119,7 @@ impl Chinwag {
             Event::Alive { id, .. } => (id, Belief::Alive),
             Event::Suspect { id, .. } => (id, Belief::Suspect),
             Event::Down { id, .. } | Event::Stopped { id, .. } => (id, Belief::Down),
-            Event::Reaped { id, .. } => (id, Belief::Unknown),
+            Event::Evicted { id, .. } => (id, Belief::Unknown),
             _ => return,
         };
         if let Some(of) = self.hosts.host_of(id) {
@@ -142,7 +142,7 @@ impl Overlay for Chinwag {
         if self.watched.contains(&n) {
             self.recordings.insert(n, Recording::new(n, seed, now));
         }
-        let membership = Membership::new(self.config.clone(), me, Recovered::default(), seed, now);
+        let membership = Membership::new(self.config.clone(), me, StoredMembers::default(), seed, now);
         chinwag_world::World::start(self, n, membership);
         let first = self.identities.identity(0);
         match n {
@@ -266,8 +266,7 @@ impl chinwag_world::World for Chinwag {
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => self.close(n, peer),
             Output::Event(event) => self.note(n, &event),
-            Output::Remember(_)
-            | Output::Forget(_)
+            Output::Store { .. }
             | Output::Enrol(_)
             | Output::Departed
             | Output::Reply { .. } => {}

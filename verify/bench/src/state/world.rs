@@ -194,7 +194,7 @@ impl World {
         let lives = (0..self.len()).map(|number| self.gossip(number).replica().me());
         let lives = lives.map(|me| (me.node, me.generation));
         let phantoms = phantoms.iter().map(|node| (*node, Generation::default()));
-        let member = |(node, generation)| Member { node, alive: true, generation, role: Role::Member };
+        let member = |(node, generation)| Member { node, alive: true, stopped: false, generation, role: Role::Member };
         let members: Vec<Member> = lives.chain(phantoms).map(member).collect();
         for number in 0..self.len() {
             self.handle(number, Input::Members { members: members.clone() });

@@ -195,7 +195,7 @@ async fn measure(options: &Options) -> Result<Sheet> {
     for turn in turns {
         // The list held all other references.
         if let Some(System::Embedded(daemon)) = Arc::into_inner(turn.system) {
-            daemon.leave().await;
+            daemon.stop().await;
         }
     }
     if options.others && !etcd::is_installed() {

@@ -14,9 +14,9 @@
 //!
 //! # Actions
 //!
-//! The subject receives a claim, refutes it (later, because refutations are rate-limited), changes its record, leaves,
-//! crashes, and restarts. An observer receives a message, accuses the subject at any time (as a failure detector may be
-//! wrong), and reaps a subject that is gone or unheard.
+//! The subject receives a claim, refutes it (later, because refutations are rate-limited), changes its record, stops,
+//! crashes, and restarts. An observer receives a message, and accuses the subject at any time (as a failure detector may be
+//! wrong).
 //!
 //! # Properties
 //!
@@ -26,9 +26,8 @@
 //! # What is exhaustive, and what is bounded
 //!
 //! All orders of all actions are tried, without a depth limit. The number of changes, accusations and restarts per run
-//! is bounded ([`Bounds`]). Not modelled: an observer that restarts, which deliberately forgets mere claims; the checks
-//! that delay or reject a claim (covered by claims that are never delivered); and the end of a ghost's retention time,
-//! after which no correct member repeats such old news.
+//! is bounded ([`Bounds`]). Not modelled: an observer that restarts, which deliberately forgets mere claims; and the checks
+//! that delay or reject a claim (covered by claims that are never delivered).
 
 pub mod mutants;
 pub mod rules;
@@ -36,14 +35,14 @@ pub mod state;
 
 use crate::papers::Papers;
 use chinwag_base::{Generation, Incarnation};
-use chinwag_membership::rumour::{Known, OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{OnClaim, OnRecord, OnSelf};
 use chinwag_membership::{State, Version};
 use rules::Rules;
 use state::{Message, Observer, Run, Subject};
 use stateright::{Model, Property};
 use std::sync::Arc;
 
-/// Beliefs about the subject never decrease, except for a suspicion that is dropped when the subject is reaped.
+/// Beliefs about the subject never decrease.
 pub const RISE: &str = "beliefs never decrease";
 /// When no delivery changes anything any more, both observers have the same belief.
 pub const AGREE: &str = "after all deliveries, all agree";
@@ -51,17 +50,15 @@ pub const AGREE: &str = "after all deliveries, all agree";
 pub const CLEARED: &str = "a running member ends up alive everywhere";
 /// No observer believes in an incarnation or a generation that the subject hasn't signed.
 pub const OWN_WORD: &str = "only the subject raises its incarnation";
-/// A member that was down or left becomes present again only with a later incarnation or generation.
+/// A member that was down or stopped becomes present again only with a later incarnation or generation.
 pub const STAY_DEAD: &str = "a dead member returns only with a later incarnation";
-/// A member reaped as down or left returns to the view only with a later incarnation or generation.
-pub const STAY_AWAY: &str = "reaped ghosts do not return";
 /// The incarnation increases by one per change of the record, and by one per accused incarnation of this process life.
 pub const NOT_DRIVEN: &str = "false accusations do not inflate incarnations";
 
 /// The number of actions per run.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Changes of the subject's record, without leaving.
+    /// Changes of the subject's record, without goodbyes.
     pub changes: u8,
     /// Accusations by the observers' failure detectors.
     pub accusations: u8,
@@ -84,8 +81,6 @@ pub enum Action {
     Deliver(usize, Message),
     /// An observer's failure detector accuses the subject.
     Accuse(usize, State),
-    /// An observer takes the subject out of its view.
-    Reap(usize),
     /// An observer clears the subject without a record. No correct rule allows it.
     Vouch(usize),
     /// The subject receives a claim about itself.
@@ -94,8 +89,8 @@ pub enum Action {
     Refute,
     /// The subject changes its record: a new address.
     Change,
-    /// The subject leaves.
-    Leave,
+    /// The subject says goodbye.
+    Stop,
     /// The subject's process ends.
     Crash,
     /// The subject's process restarts.
@@ -118,16 +113,15 @@ impl<R: Rules> Overlay<R> {
             Message::Record { version, signer } => {
                 let is_genuine = self.papers.are_accepted(version, signer);
                 match self.rules.on_record(observer.known, version) {
-                    OnRecord::Old | OnRecord::Ghost | OnRecord::Jump => {}
+                    OnRecord::Old | OnRecord::Jump => {}
                     _ if !self.rules.accepts(is_genuine) => {}
-                    OnRecord::Believe => observer.believe(Known::Here(version)),
-                    OnRecord::Part => observer.believe(Known::Away(version)),
+                    OnRecord::Believe => observer.believe(Some(version)),
                 }
             }
             Message::Claim(version) => match self.rules.on_claim(observer.known, version) {
                 // If the requested record exists, it is in the network and may be delivered.
                 OnClaim::Ignore | OnClaim::Want => {}
-                OnClaim::Believe => observer.believe(Known::Here(version)),
+                OnClaim::Believe => observer.believe(Some(version)),
             },
         }
     }
@@ -181,7 +175,6 @@ impl<R: Rules> Model for Overlay<R> {
             if run.accusations < self.bounds.accusations {
                 actions.extend([State::Suspect, State::Down].map(|state| Action::Accuse(at, state)));
             }
-            actions.push(Action::Reap(at));
             if self.rules.may_vouch() {
                 actions.push(Action::Vouch(at));
             }
@@ -191,7 +184,7 @@ impl<R: Rules> Model for Overlay<R> {
             actions.push(Action::Refute);
             actions.push(Action::Crash);
             if run.subject.own.state == State::Alive {
-                actions.push(Action::Leave);
+                actions.push(Action::Stop);
                 if run.changes < self.bounds.changes {
                     actions.push(Action::Change);
                 }
@@ -207,22 +200,21 @@ impl<R: Rules> Model for Overlay<R> {
         match action {
             Action::Deliver(at, message) => self.deliver(&mut run.observers[at], message),
             Action::Accuse(at, state) => {
-                let Known::Here(known) = run.observers[at].known else { return None };
+                let known = run.observers[at].known?;
                 if !known.state.is_present() || known.state >= state {
                     return None;
                 }
                 run.accusations += 1;
-                run.observers[at].believe(Known::Here(Version { state, ..known }));
+                run.observers[at].believe(Some(Version { state, ..known }));
                 run.network.insert(Message::Claim(Version { state, ..known }));
             }
-            Action::Reap(at) => run.observers[at].reap(),
             Action::Vouch(at) => {
-                let Known::Here(known) = run.observers[at].known else { return None };
+                let known = run.observers[at].known?;
                 if known.state != State::Suspect {
                     return None;
                 }
                 let cleared = Version { incarnation: known.incarnation.next(), state: State::Alive, ..known };
-                run.observers[at].believe(Known::Here(cleared));
+                run.observers[at].believe(Some(cleared));
             }
             Action::Hear(heard) => self.hear(&mut run.subject, heard),
             Action::Refute => self.refute(&mut run),
@@ -230,7 +222,7 @@ impl<R: Rules> Model for Overlay<R> {
                 run.changes += 1;
                 run.say(Version { incarnation: own.incarnation.next(), ..own });
             }
-            Action::Leave => {
+            Action::Stop => {
                 run.say(Version { incarnation: own.incarnation.next(), state: State::Stopped, ..own });
             }
             Action::Crash => {
@@ -259,12 +251,11 @@ impl<R: Rules> Model for Overlay<R> {
                 format!("observer {at} hears the claim `{}`", version(v))
             }
             Action::Accuse(at, state) => format!("observer {at} finds it {state}"),
-            Action::Reap(at) => format!("observer {at} reaps it"),
             Action::Vouch(at) => format!("observer {at} clears it"),
             Action::Hear(v) => format!("the subject hears the claim `{}`", version(v)),
             Action::Refute => "the subject refutes".to_owned(),
             Action::Change => "the subject changes its record".to_owned(),
-            Action::Leave => "the subject leaves".to_owned(),
+            Action::Stop => "the subject says goodbye".to_owned(),
             Action::Crash => "the subject crashes".to_owned(),
             Action::Restart => "the subject starts again".to_owned(),
         }
@@ -273,17 +264,14 @@ impl<R: Rules> Model for Overlay<R> {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(RISE, |_, run: &Run| {
-                run.observers.iter().all(|observer| observer.known.version() >= observer.peak)
+                run.observers.iter().all(|observer| observer.known >= observer.peak)
             }),
             Property::always(OWN_WORD, |_, run: &Run| {
                 let signed = state::life(run.subject.own);
-                run.observers.iter().filter_map(|o| o.known.version()).all(|v| state::life(v) <= signed)
+                run.observers.iter().filter_map(|o| o.known).all(|v| state::life(v) <= signed)
             }),
             Property::always(STAY_DEAD, |_, run: &Run| {
                 run.observers.iter().all(|observer| observer.is_present_after(observer.gone))
-            }),
-            Property::always(STAY_AWAY, |_, run: &Run| {
-                run.observers.iter().all(|observer| observer.is_present_after(observer.buried))
             }),
             Property::always(NOT_DRIVEN, |_, run: &Run| {
                 let own = run.subject.own;
@@ -293,25 +281,23 @@ impl<R: Rules> Model for Overlay<R> {
             }),
             Property::always(AGREE, |model, run: &Run| {
                 let [one, other] = &run.observers;
-                one.known.version() == other.known.version() || !model.is_quiet(run)
+                one.known == other.known || !model.is_quiet(run)
             }),
             Property::always(CLEARED, |model, run: &Run| {
                 let Subject { is_running, own, .. } = run.subject;
                 let is_due = is_running && own.state == State::Alive;
                 !is_due
-                    || run.observers.iter().all(|observer| observer.known == Known::Here(own))
+                    || run.observers.iter().all(|observer| observer.known == Some(own))
                     || !model.is_quiet(run)
             }),
             Property::sometimes("one refutes and all believe it", |model, run: &Run| {
                 let own = run.subject.own;
                 own.incarnation.get() > 2
-                    && run.observers.iter().all(|observer| observer.known == Known::Here(own))
+                    && run.observers.iter().all(|observer| observer.known == Some(own))
                     && model.is_quiet(run)
             }),
             Property::sometimes("one returns from the dead", |_, run: &Run| {
-                run.observers
-                    .iter()
-                    .any(|o| o.buried.is_some() && o.is_present_after(o.buried) && o.is_here())
+                run.observers.iter().any(|o| o.gone.is_some() && o.is_present_after(o.gone) && o.is_here())
             }),
         ]
     }

@@ -2,7 +2,7 @@
 
 use super::rules::Rules;
 use chinwag_base::{Generation, Incarnation};
-use chinwag_membership::rumour::{self, Known, OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{self, OnClaim, OnRecord, OnSelf};
 use chinwag_membership::{State, Version};
 
 /// At equal incarnation, alive overrides suspect.
@@ -10,11 +10,9 @@ use chinwag_membership::{State, Version};
 pub struct AliveOverridesSuspect;
 
 impl Rules for AliveOverridesSuspect {
-    fn on_record(&self, known: Known, heard: Version) -> OnRecord {
+    fn on_record(&self, known: Option<Version>, heard: Version) -> OnRecord {
         match known {
-            Known::Here(version)
-                if version.state == State::Suspect && version.is_same_incarnation(&heard) =>
-            {
+            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
                 OnRecord::Believe
             }
             _ => rumour::on_record(known, heard),
@@ -57,9 +55,9 @@ impl Rules for SameIncarnationRefutes {
 pub struct ClaimsSkipAhead;
 
 impl Rules for ClaimsSkipAhead {
-    fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
         match (known, rumour::on_claim(known, heard)) {
-            (Known::Here(_), OnClaim::Want) => OnClaim::Believe,
+            (Some(_), OnClaim::Want) => OnClaim::Believe,
             (_, decided) => decided,
         }
     }
@@ -70,9 +68,9 @@ impl Rules for ClaimsSkipAhead {
 pub struct OldClaimsCount;
 
 impl Rules for OldClaimsCount {
-    fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
         match known {
-            Known::Here(version) if heard.incarnation < version.incarnation => OnClaim::Believe,
+            Some(version) if heard.incarnation < version.incarnation => OnClaim::Believe,
             _ => rumour::on_claim(known, heard),
         }
     }
@@ -83,11 +81,9 @@ impl Rules for OldClaimsCount {
 pub struct FirstAccusationStays;
 
 impl Rules for FirstAccusationStays {
-    fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
         match known {
-            Known::Here(version)
-                if version.state == State::Suspect && version.is_same_incarnation(&heard) =>
-            {
+            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
                 OnClaim::Ignore
             }
             _ => rumour::on_claim(known, heard),
@@ -97,43 +93,15 @@ impl Rules for FirstAccusationStays {
 
 /// A suspicion overrides a goodbye of the same incarnation.
 #[derive(Debug, Clone, Copy)]
-pub struct SuspectOverridesLeft;
+pub struct SuspectOverridesStopped;
 
-impl Rules for SuspectOverridesLeft {
-    fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
+impl Rules for SuspectOverridesStopped {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
         match known {
-            Known::Here(version)
-                if version.state == State::Stopped && version.is_same_incarnation(&heard) =>
-            {
+            Some(version) if version.state == State::Stopped && version.is_same_incarnation(&heard) => {
                 OnClaim::Believe
             }
             _ => rumour::on_claim(known, heard),
-        }
-    }
-}
-
-/// A reaped member returns at the incarnation at which it was down.
-#[derive(Debug, Clone, Copy)]
-pub struct GhostsReturn;
-
-impl Rules for GhostsReturn {
-    fn on_record(&self, known: Known, heard: Version) -> OnRecord {
-        match rumour::on_record(known, heard) {
-            OnRecord::Ghost => OnRecord::Believe,
-            decided => decided,
-        }
-    }
-}
-
-/// A member reaped because it was unheard returns with any of its records, however old.
-#[derive(Debug, Clone, Copy)]
-pub struct UnheardReturnAsTheyWere;
-
-impl Rules for UnheardReturnAsTheyWere {
-    fn on_record(&self, known: Known, heard: Version) -> OnRecord {
-        match known {
-            Known::Away(version) if version.state.is_present() => rumour::on_record(Known::Never, heard),
-            _ => rumour::on_record(known, heard),
         }
     }
 }

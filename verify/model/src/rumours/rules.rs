@@ -2,12 +2,12 @@
 
 use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::Version;
-use chinwag_membership::rumour::{self, Known, OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{self, OnClaim, OnRecord, OnSelf};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
     /// Decides on a record.
-    fn on_record(&self, known: Known, heard: Version) -> OnRecord {
+    fn on_record(&self, known: Option<Version>, heard: Version) -> OnRecord {
         rumour::on_record(known, heard)
     }
 
@@ -17,7 +17,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// Decides on a claim.
-    fn on_claim(&self, known: Known, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
         rumour::on_claim(known, heard)
     }
 

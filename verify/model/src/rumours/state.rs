@@ -3,7 +3,6 @@
 use super::version;
 use crate::papers::Signer;
 use chinwag_base::{Generation, Incarnation};
-use chinwag_membership::rumour::Known;
 use chinwag_membership::{State, Version};
 use std::collections::BTreeSet;
 
@@ -36,13 +35,11 @@ pub struct Subject {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Observer {
     /// Its knowledge of the subject.
-    pub known: Known,
+    pub known: Option<Version>,
     /// The highest belief that it has had.
     pub peak: Option<Version>,
-    /// The highest belief in which the subject was down or left.
+    /// The highest belief in which the subject was down or stopped.
     pub gone: Option<Version>,
-    /// The highest version at which it reaped the subject as down or left.
-    pub buried: Option<Version>,
 }
 
 /// The state of a run.
@@ -69,34 +66,22 @@ pub(crate) fn life(version: Version) -> (Generation, Incarnation) {
 
 impl Observer {
     /// Sets its knowledge, and updates the history.
-    pub(crate) fn believe(&mut self, known: Known) {
+    pub(crate) fn believe(&mut self, known: Option<Version>) {
         self.known = known;
-        self.peak = self.peak.max(known.version());
-        if let Some(version) = known.version().filter(|version| !version.state.is_present()) {
+        self.peak = self.peak.max(known);
+        if let Some(version) = known.filter(|version| !version.state.is_present()) {
             self.gone = self.gone.max(Some(version));
-        }
-    }
-
-    /// Removes the subject from the view after the retention time, if it is gone or was unheard for that long.
-    pub(crate) fn reap(&mut self) {
-        let Known::Here(version) = self.known else { return };
-        self.known = Known::Away(version);
-        if version.state.is_present() {
-            // A merely unheard member may return at the same incarnation.
-            self.peak = Some(Version { state: State::Alive, ..version });
-        } else {
-            self.buried = self.buried.max(Some(version));
         }
     }
 
     /// Whether it considers the subject present.
     pub(crate) fn is_here(&self) -> bool {
-        matches!(self.known, Known::Here(version) if version.state.is_present())
+        matches!(self.known, Some(version) if version.state.is_present())
     }
 
     /// Whether the subject is absent, or present at a later incarnation or generation than `before`.
     pub(crate) fn is_present_after(&self, before: Option<Version>) -> bool {
-        !self.is_here() || self.known.version().map(life) > before.map(life)
+        !self.is_here() || self.known.map(life) > before.map(life)
     }
 }
 
@@ -104,7 +89,7 @@ impl Run {
     /// The initial state: the subject has just started, no observer knows it, and forged messages exist.
     pub(crate) fn new() -> Self {
         let own = version(1, 1, State::Alive);
-        let unaware = Observer { known: Known::Never, peak: None, gone: None, buried: None };
+        let unaware = Observer { known: None, peak: None, gone: None };
         let forged = |version| Message::Record { version, signer: Signer::Liar };
         let network = [
             Message::Record { version: own, signer: Signer::Subject },

@@ -593,7 +593,7 @@ struct ForgetsEvictions(BTreeSet<Host>);
 
 impl Saboteur for ForgetsEvictions {
     fn start(&mut self, host: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
-        if !std::mem::take(&mut recovered.notices).is_empty() {
+        if !std::mem::take(&mut recovered.members.notices).is_empty() {
             self.0.insert(host);
         }
     }

@@ -4,11 +4,11 @@
 //! are recognised. A batch in progress during a power cut may or may not be written; the world draws which.
 
 use crate::observation::Damage;
-use chinwag_base::{Generation, Key, NodeId, Notice, ReplicaId};
+use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
 use chinwag_dht::{Body, Change, Held, Id};
 use chinwag_gossip::MemoryStore;
-use chinwag_membership::Record;
+use chinwag_membership::StoredMembers;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,10 +27,8 @@ pub(crate) struct Disk {
     damaged: BTreeSet<Key>,
     /// The newest generation opened on it.
     pub(crate) generation: Option<Generation>,
-    /// The address book.
-    pub(crate) book: BTreeMap<NodeId, Arc<Record>>,
-    /// The notices of the roll.
-    pub(crate) roll: Vec<Arc<Notice>>,
+    /// The members and the roll.
+    pub(crate) members: Arc<StoredMembers>,
     /// The index of records.
     pub(crate) records: BTreeMap<Id, Held>,
     /// The bytes of blobs.
@@ -126,7 +124,6 @@ impl Disk {
         }
         self.covers = replica.clock().clone();
         self.damaged = replica.damaged().cloned().collect();
-        self.book.retain(|_, _| !rng.random_bool(0.125));
         let blobs = &mut self.blobs;
         self.records.retain(|id, held| {
             let stays = !rng.random_bool(0.125);

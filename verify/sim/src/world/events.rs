@@ -40,10 +40,7 @@ impl World {
                 self.believed(host, id, State::Down, None, Some(incarnation), unverified);
             }
             E::Stopped { id, .. } => self.believed(host, id, State::Stopped, None, None, false),
-            E::Reaped { id, by, .. } => {
-                if by.is_some() {
-                    self.count("members_forgotten");
-                }
+            E::Left { id, .. } | E::Expired { id, .. } => {
                 if let Some(about) = self.host_of(&id) {
                     self.observe(Fact::Reaped { host, about });
                 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 impl World {
     /// The founder evicts a host, if its own process exists.
-    pub(super) fn evict(&mut self, host: Host) {
+    pub(crate) fn evict(&mut self, host: Host) {
         let (admin, gone) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
         let (node, name, at) = (gone.keypair.id(), gone.name.clone(), admin.wall(self.now));
         let eviction = Eviction::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);

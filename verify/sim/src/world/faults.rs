@@ -6,7 +6,7 @@ use super::happening::Happening;
 use super::machine::{FOUNDER, Run, overlay};
 use crate::observation::{Damage, Fact, Host, Lost as LostWrite, Stop};
 use crate::plan::{Action, Hostile, StatePlan, Transport};
-use chinwag_base::{Generation, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RequestId, Value};
+use chinwag_base::{Generation, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_membership::Lost;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
@@ -69,15 +69,14 @@ impl World {
         machine.disk.generation = Some(generation);
         let mut recovered = Recovered {
             state: machine.disk.state.read(),
-            members: machine.disk.book.values().map(|record| (**record).clone()).collect(),
-            notices: machine.disk.roll.clone(),
+            members: (*machine.disk.members).clone(),
             records: machine.disk.records.values().cloned().collect(),
         };
         let mut config = self.config(host);
         if let Some(saboteur) = &mut self.saboteur {
             saboteur.start(host, &mut config, &mut generation, &mut recovered);
         }
-        let knows_somebody = !recovered.members.is_empty();
+        let knows_somebody = !recovered.members.members.is_empty();
         let machine = &mut self.machines[host.index()];
         let me = Identity {
             keypair: machine.keypair.clone(),
@@ -363,20 +362,13 @@ impl World {
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost });
     }
 
-    /// In every second run, an admin orders a permanently gone host to be forgotten, if its view shows the host as
-    /// gone. In every fourth, it evicts the host instead.
+    /// In every second run, an admin evicts a permanently gone host.
     fn part_with(&mut self, host: Host) {
         if host == FOUNDER {
             return;
         }
-        if self.plan.seed % 4 == 1 || self.plan.is_hostile(host) {
+        if self.plan.seed % 2 == 1 || self.plan.is_hostile(host) {
             self.evict(host);
-        } else if self.plan.seed.is_multiple_of(2) {
-            // The result shows in the members' beliefs, so no answer is awaited.
-            self.give(
-                FOUNDER,
-                chinwag_membership::Input::Forget { request: RequestId(u64::MAX), id: self.id_of(host) },
-            );
         }
     }
 

@@ -53,6 +53,8 @@ pub(crate) enum Happening {
     Recorded { host: Host, life: Life, batch: chinwag_dht::BatchId, changes: Vec<(Id, Change)> },
     /// A blob was read.
     Loaded { host: Host, life: Life, load: LoadId, id: Id },
+    /// A snapshot of the members was written.
+    MembersStored { host: Host, life: Life, serial: u64 },
     /// A process that is leaving ends.
     Gone(Host, Life),
     /// A process ends because of a fatal error.
@@ -81,6 +83,7 @@ impl Happening {
             Happening::WrittenDown { .. } => 17,
             Happening::Recorded { .. } => 15,
             Happening::Loaded { .. } => 16,
+            Happening::MembersStored { .. } => 40,
             Happening::Gone(..) => 17,
             Happening::Fails(..) => 18,
             Happening::Evict(_) => 19,

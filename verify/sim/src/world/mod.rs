@@ -333,6 +333,11 @@ impl World {
             Happening::Recorded { host, life, batch, changes } => {
                 self.on_recorded(host, life, batch, &changes)
             }
+            Happening::MembersStored { host, life, serial } => {
+                if self.is_alive(host, life) {
+                    self.give(host, chinwag_membership::Input::Stored { serial });
+                }
+            }
             Happening::Loaded { host, life, load, id } => {
                 if self.is_alive(host, life) {
                     let blob = Ok(self.machines[host.index()].disk.blobs.get(&id).cloned());
@@ -568,16 +573,12 @@ impl World {
                 let at = self.now + self.fsync(host);
                 self.queue.put(at, Happening::Loaded { host, life, load, id });
             }
-            Output::Remember(record) => {
-                self.machines[host.index()].disk.book.insert(record.id(), record);
+            Output::Store { serial, members } => {
+                self.machines[host.index()].disk.members = members;
+                let at = self.now + self.fsync(host);
+                self.queue.put(at, Happening::MembersStored { host, life, serial });
             }
-            Output::Forget(id) => {
-                self.machines[host.index()].disk.book.remove(&id);
-            }
-            Output::Enrol(notices) => {
-                self.machines[host.index()].disk.roll.extend(notices);
-                self.follow_roll(host, node.membership().roll());
-            }
+            Output::Enrol(_) => self.follow_roll(host, node.membership().roll()),
             Output::Reply { request, reply } => self.answered(host, request, reply, node),
             Output::Event(event) => self.event(host, event),
             Output::Departed => {

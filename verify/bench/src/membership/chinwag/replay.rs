@@ -6,7 +6,7 @@
 use super::Chinwag;
 use crate::membership::PASSES;
 use chinwag_base::{Core, Moment};
-use chinwag_membership::{Input, Membership, Recovered};
+use chinwag_membership::{Input, Membership, StoredMembers};
 use std::time::Instant;
 
 /// All inputs of one member.
@@ -42,7 +42,7 @@ impl Chinwag {
     fn pass(&self, recording: &Recording) -> Vec<u32> {
         let me = self.identities.identity(recording.member);
         let (config, seed) = (self.config.clone(), recording.seed);
-        let mut membership = Membership::new(config, me, Recovered::default(), seed, recording.started);
+        let mut membership = Membership::new(config, me, StoredMembers::default(), seed, recording.started);
         let (mut times, mut outputs) = (Vec::new(), Vec::new());
         for (which, (at, input)) in recording.inputs.iter().enumerate() {
             let is_timed = which >= recording.measured_from && matches!(input, Input::Message { .. });
