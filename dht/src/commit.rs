@@ -92,6 +92,10 @@ impl Commits {
 impl Dht {
     /// Stages a record for the next batch; `waiter` receives the result.
     pub(crate) fn stage(&mut self, record: ValidRecord, waiter: Waiter) {
+        // A repair restores a copy that this node must still hand over.
+        if self.is_leaving && !matches!(waiter, Waiter::Repair) {
+            return self.tell(waiter, None, Err(Refusal::Leaving));
+        }
         if self.commits.is_full() {
             return self.tell(waiter, None, Err(Refusal::Busy));
         }

@@ -34,6 +34,8 @@ pub(crate) struct Peer {
     pub(crate) puts: RoundTrips,
     /// Time for a read.
     pub(crate) gets: RoundTrips,
+    /// Whether it has announced on this connection that it is leaving.
+    pub(crate) is_leaving: bool,
 }
 
 impl Peer {
@@ -67,6 +69,7 @@ pub struct Dht {
     pub(crate) operations: Operations,
     pub(crate) seen: Seen,
     pub(crate) hand_off: HandOff,
+    pub(crate) is_leaving: bool,
     expire_from: Moment,
     scrub_at: Moment,
     scrubbed: Option<Id>,
@@ -116,6 +119,7 @@ impl Dht {
             operations: Operations::default(),
             seen: Seen::default(),
             hand_off: HandOff::new(compare_at),
+            is_leaving: false,
             expire_from: now,
             scrub_at,
             scrubbed: None,
@@ -140,6 +144,7 @@ impl Core for Dht {
             Input::SendRefused { to } => self.on_send_refused(to),
             Input::Members { members } => self.on_members(members),
             Input::MembersChanged { members, gone } => self.on_members_changed(members, &gone),
+            Input::Leaving(is_leaving) => self.on_leaving(is_leaving),
             Input::RoundTrips(round_trips) => self.on_round_trips(&round_trips),
             Input::Wall(wall) => self.wall = (wall, now),
             Input::Ask { request, ask, until } => self.on_ask(request, ask, until),
@@ -194,6 +199,13 @@ impl Dht {
         self.hand_off.unfinished()
     }
 
+    /// Members that may hold records and can't be asked as owners: the offline ones, and those that are leaving.
+    ///
+    /// Records are placed among the online members, so any member may have stored any record while the others were off.
+    pub fn absent_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.keys().copied().filter(|node| !self.is_reader(node) && !self.is_here(node))
+    }
+
     /// Connected peers whose round-trip time should be provided, if known.
     pub fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.unmeasured.iter().copied()
@@ -235,7 +247,10 @@ impl Dht {
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, result: Result<crate::io::Outcome, AskError>) {
-        self.output(Output::Reply { request, reply: Reply { result, trace: Vec::new() } });
+        self.output(Output::Reply {
+            request,
+            reply: Reply { result, trace: Vec::new(), unasked: Vec::new() },
+        });
     }
 
     fn on_tick(&mut self) {
@@ -254,10 +269,14 @@ impl Dht {
             Message::Get { question, key, want } => self.on_get(from, question, &key, want),
             Message::Stored { question, verdict } => self.on_stored(from, question, verdict),
             Message::Got { question, found } => self.on_got(from, question, found),
-            Message::Compare { records, digest, urgent, answer } => {
+            Message::Compare { records, digest, urgent, answer, leaving } => {
+                self.on_peer_leaving(from, leaving);
                 self.on_compare(from, (records, digest), urgent, answer);
             }
-            Message::Offer { question, records } => self.on_offer(from, question, records.0),
+            Message::Offer { question, records, leaving } => {
+                self.on_peer_leaving(from, leaving);
+                self.on_offer(from, question, records.0);
+            }
             Message::Lack { question, positions } => self.on_lack(from, question, &positions),
         }
     }
@@ -282,6 +301,7 @@ impl Dht {
     }
 
     fn on_peer_down(&mut self, peer: NodeId) {
+        self.on_peer_leaving(peer, false);
         self.peers.remove(&peer);
         self.unmeasured.remove(&peer);
         self.hand_off_peer_down(peer);
@@ -301,12 +321,14 @@ impl Dht {
             if let Some(rtt) = member.rtt {
                 self.hint(node, rtt);
             }
-            let before = self.members.insert(node, member);
-            changed |= self.place(node, before);
+            let was_here = self.is_here(&node);
+            self.members.insert(node, member);
+            changed |= self.place(node, was_here);
         }
         for node in gone {
-            let before = self.members.remove(node);
-            changed |= self.place(*node, before);
+            let was_here = self.is_here(node);
+            self.members.remove(node);
+            changed |= self.place(*node, was_here);
         }
         if changed {
             self.placement_changed();
@@ -315,13 +337,11 @@ impl Dht {
 
     /// Adds a member to the placement, or removes it. Returns whether that is a change. Computing a position takes a
     /// hash, so unchanged members are skipped.
-    fn place(&mut self, node: NodeId, before: Option<Member>) -> bool {
-        let takes_part = |member: &Member| member.alive && member.role.may_write();
-        let took_part = before.as_ref().is_some_and(takes_part);
-        if self.members.get(&node).is_some_and(takes_part) {
-            !took_part && self.placement.insert(node)
-        } else {
-            (took_part || node == self.me) && !self.is_here(&node) && self.placement.remove(&node)
+    pub(crate) fn place(&mut self, node: NodeId, was_here: bool) -> bool {
+        match (was_here, self.is_here(&node)) {
+            (false, true) => self.placement.insert(node),
+            (true, false) => self.placement.remove(&node),
+            _ => false,
         }
     }
 
@@ -342,10 +362,15 @@ impl Dht {
         }
     }
 
-    /// Whether a member can own records: it is considered alive and may write. This node is always alive.
+    /// Whether a member can own records: it is online, may write, and isn't leaving. This node is always online.
     pub(crate) fn is_here(&self, node: &NodeId) -> bool {
-        !self.is_reader(node)
-            && (*node == self.me || self.members.get(node).is_some_and(|member| member.alive))
+        let is_available = if *node == self.me {
+            !self.is_leaving
+        } else {
+            self.members.get(node).is_some_and(|member| member.alive)
+                && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
+        };
+        is_available && !self.is_reader(node)
     }
 
     fn on_ask(&mut self, request: RequestId, ask: Ask, until: Moment) {

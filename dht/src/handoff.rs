@@ -12,6 +12,7 @@
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! membership has changed. Strays are offered to every owner, and deleted once all owners have them.
 
+mod leaving;
 mod shares;
 mod strays;
 
@@ -168,6 +169,10 @@ impl Dht {
             // Stays in the list: the answer decides.
             self.hand_off.look_again.insert(peer, now + self.config.compare_every);
             self.send_sum(peer, false, false);
+            // Sums don't cover strays, so no answer would resume their hand-off.
+            if !self.hand_off.strays.is_empty() {
+                self.hand_off.waiting.insert(peer);
+            }
         }
         self.hand_off.receivers.retain(|_, receiver| receiver.moved + IDLE_MAX > now);
         self.hand_off.refused_until.retain(|_, until| *until > now);
@@ -227,15 +232,19 @@ impl Dht {
         receiver.moved = now;
         if let Some(question) = question {
             receiver.offer = Some((question, offered.clone()));
-            self.send(peer, Message::Offer { question, records: Offered(offered) });
+            self.send(peer, Message::Offer { question, records: Offered(offered), leaving: self.is_leaving });
         }
     }
 
     /// Answers with the offered records that are missing here.
     pub(crate) fn on_offer(&mut self, from: NodeId, question: Question, records: Vec<(Id, Digest)>) {
+        if self.is_leaving {
+            return self.send_sum(from, false, false);
+        }
         let wall = self.wall();
+        // A row that is about to be deleted counts as missing.
         let lacking = |(id, digest): &(Id, Digest)| {
-            self.store.get(id, wall).is_none() || self.store.digest(id) != Some(*digest)
+            self.store.newest(id, wall).is_none() || self.store.digest(id) != Some(*digest)
         };
         let positions = records.iter().enumerate().filter(|(_, offered)| lacking(offered));
         let positions = positions.map(|(position, _)| position as u16).collect();
@@ -327,7 +336,7 @@ impl Dht {
 
     pub(crate) fn hand_off_peer_up(&mut self, peer: NodeId) {
         // Continue the exchange that waited for this owner, and find the records that it missed while away.
-        if self.hand_off.is_counted() {
+        if self.hand_off.is_counted() || self.is_leaving {
             self.send_sum(peer, true, false);
             if !self.hand_off.strays.is_empty() {
                 self.hand_off.waiting.insert(peer);

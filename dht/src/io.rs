@@ -50,7 +50,7 @@ impl Default for Config {
 pub struct Member {
     /// Its id.
     pub node: NodeId,
-    /// Whether it is considered alive, including suspects; only then can it be an owner.
+    /// Whether it is online, which includes suspects. Only online members are owners and count in quorums.
     pub alive: bool,
     /// Whether it is suspected: another member is then asked at the same time.
     pub suspect: bool,
@@ -89,7 +89,7 @@ pub enum Input {
         /// The peer.
         to: NodeId,
     },
-    /// All members except those that left, including this node.
+    /// All members, online or not, including this node.
     Members {
         /// The members.
         members: Vec<Member>,
@@ -98,9 +98,12 @@ pub enum Input {
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
-        /// Members that left or are no longer in the view.
+        /// Nodes that are no longer members.
         gone: Vec<NodeId>,
     },
+    /// Starts (`true`) or cancels (`false`) the hand-off before this node leaves for good: it stops being an owner, and sends
+    /// all its records to their next owners. It deletes none. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
+    Leaving(bool),
     /// Round-trip times measured elsewhere.
     RoundTrips(Vec<(NodeId, Duration)>),
     /// A wall-clock reading. The monotonic clock extrapolates in between.
@@ -226,6 +229,9 @@ pub struct Reply {
     pub result: Result<Outcome, AskError>,
     /// The members asked, in order.
     pub trace: Vec<Asked>,
+    /// If the request found no record or element: the members that may hold it and couldn't be asked. The miss is definite
+    /// only if this is empty.
+    pub unasked: Vec<NodeId>,
 }
 
 /// The result of a request.
@@ -240,7 +246,7 @@ pub enum Outcome {
         /// Number of owners.
         owners: usize,
     },
-    /// The merged record of the owners; `None` if nothing is live.
+    /// The merged record of the owners; `None` if nothing is live. See [`Reply::unasked`].
     Found(Option<Record>),
     /// The trace lists the holders.
     Traced,

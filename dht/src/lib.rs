@@ -34,6 +34,9 @@
 //! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the join.
 //! - **Hand-off**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
 //!   only if the sums differ do they list their records (`handoff.rs`).
+//! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
+//!   hold any record, so a miss names them ([`Reply::unasked`]).
+//! - **Leaving**. A node hands over all its records before it leaves for good (`handoff/leaving.rs`).
 //!
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.

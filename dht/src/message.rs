@@ -57,6 +57,8 @@ pub enum Message {
         urgent: bool,
         /// Whether this answers a comparison that differed; then it isn't answered again.
         answer: bool,
+        /// Whether the sender is leaving, and therefore no owner.
+        leaving: bool,
     },
     /// Offers records.
     Offer {
@@ -64,6 +66,8 @@ pub enum Message {
         question: Question,
         /// Ids and digests.
         records: Offered,
+        /// Whether the sender is leaving. Repeated here, because a full lane may have dropped its `Compare`.
+        leaving: bool,
     },
     /// Requests offered records that are missing.
     Lack {
@@ -115,6 +119,9 @@ pub enum Refusal {
     /// The record names another publisher than its sender.
     #[error("a record is put by its publisher")]
     Publisher,
+    /// It is leaving the overlay, and would take the record with it.
+    #[error("it is leaving the overlay")]
+    Leaving,
 }
 
 /// A short text from a peer: at most [`Text::BYTES_MAX`] bytes are kept.

@@ -1,7 +1,7 @@
 //! Completing operations: quorums, replies, and repair.
 
 use crate::Dht;
-use crate::cell::Cell;
+use crate::cell::{Cell, CellError};
 use crate::commit::Waiter;
 use crate::event::Event;
 use crate::held::Held;
@@ -10,6 +10,7 @@ use crate::message::Message;
 use crate::operation::{Holds, Inquiry, LINGER, Operation, Origin, Put, Work};
 use crate::record::{Content, Record, RecordKey};
 use chinwag_base::{NodeId, WallTime};
+use std::collections::BTreeSet;
 
 impl Dht {
     /// Checks whether the operation can proceed.
@@ -153,7 +154,7 @@ impl Dht {
 
     /// Answers the client. The operation stays open for the remaining answers.
     fn resolve(&mut self, number: u64, result: Result<Outcome, AskError>) {
-        let now = self.now;
+        let (now, unasked) = (self.now, self.unasked(number, &result));
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let close_at = now + LINGER;
         operation.close_at = Some(close_at);
@@ -170,7 +171,7 @@ impl Dht {
         match origin {
             Some(Origin::Client(request)) => {
                 self.operations.requests.remove(&request);
-                self.output(Output::Reply { request, reply: Reply { result, trace } });
+                self.output(Output::Reply { request, reply: Reply { result, trace, unasked } });
             }
             Some(Origin::Repair(expires)) => self.repaired(number, result, expires),
             None => {}
@@ -180,6 +181,27 @@ impl Dht {
         } else {
             self.operations.answered.push_back(number);
         }
+    }
+
+    /// If `result` is a miss: the members that may hold the record and haven't answered.
+    fn unasked(&self, number: u64, result: &Result<Outcome, AskError>) -> Vec<NodeId> {
+        let Some(operation) = self.operations.open.get(&number) else { return Vec::new() };
+        let is_miss = match result {
+            Ok(Outcome::Found(found)) => found.is_none(),
+            Ok(Outcome::Traced) => operation.with(|verdict| *verdict == Verdict::Holds) == 0,
+            Err(AskError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+            _ => false,
+        };
+        if !is_miss {
+            return Vec::new();
+        }
+        // An owner that is on time wasn't needed: a quorum has already returned a tombstone.
+        let is_silent =
+            |verdict: &Verdict| matches!(verdict, Verdict::Late | Verdict::Unreachable | Verdict::Refused(_));
+        let asked = operation.this_round().iter().map(|asked| &asked.shown);
+        let silent = asked.filter(|asked| asked.rank < operation.owners && is_silent(&asked.verdict));
+        let unasked: BTreeSet<NodeId> = silent.map(|asked| asked.node).chain(self.absent_holders()).collect();
+        unasked.into_iter().collect()
     }
 
     fn repaired(&mut self, number: u64, result: Result<Outcome, AskError>, expires: Option<WallTime>) {

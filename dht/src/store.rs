@@ -312,6 +312,11 @@ impl Store {
         self.all
     }
 
+    /// Number of records that wait for the disk.
+    pub fn staged_records(&self) -> usize {
+        self.all_staged.records
+    }
+
     /// The space used by `publisher`.
     pub fn usage_of(&self, publisher: &NodeId) -> Usage {
         self.publishers.get(publisher).copied().unwrap_or_default()

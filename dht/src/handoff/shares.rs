@@ -17,9 +17,11 @@ impl Dht {
     pub(crate) fn placement_changed(&mut self) {
         self.hand_off.recount_at = Some(self.now + SETTLE);
         self.hand_off.counting = None;
-        let is_alive = |peer: &NodeId| self.members.get(peer).is_some_and(|member| member.alive);
-        self.hand_off.receivers.retain(|peer, _| is_alive(peer));
-        self.hand_off.waiting.retain(is_alive);
+        let peers = self.hand_off.receivers.keys().chain(&self.hand_off.waiting);
+        for peer in peers.copied().filter(|peer| !self.is_here(peer)).collect::<Vec<_>>() {
+            self.hand_off.receivers.remove(&peer);
+            self.hand_off.waiting.remove(&peer);
+        }
     }
 
     /// Updates the sums after the durable row of `id` has changed; `before` was its digest.
@@ -93,7 +95,7 @@ impl Dht {
 
     pub(super) fn send_sum(&mut self, to: NodeId, urgent: bool, answer: bool) {
         let (records, digest) = self.hand_off.sums.get(&to).copied().unwrap_or_default();
-        self.send(to, Message::Compare { records, digest, urgent, answer });
+        self.send(to, Message::Compare { records, digest, urgent, answer, leaving: self.is_leaving });
     }
 
     pub(crate) fn on_compare(&mut self, from: NodeId, theirs: Sum, urgent: bool, answer: bool) {

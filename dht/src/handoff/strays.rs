@@ -19,7 +19,7 @@ impl Dht {
         }
         let owners = self.owners(&id);
         let now = self.now;
-        if let Some(stray) = self.hand_off.strays.get_mut(&id) {
+        if let Some(stray) = self.hand_off.strays.get_mut(&id).filter(|_| owners.contains(&owner)) {
             stray.held_by.insert(owner);
             if owners.iter().all(|owner| stray.held_by.contains(owner)) {
                 stray.complete = Some(now);
@@ -29,7 +29,8 @@ impl Dht {
 
     /// Deletes strays that every owner has had for a while.
     pub(super) fn drop_strays(&mut self) {
-        if self.hand_off.drop_at > self.now {
+        // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
+        if self.hand_off.drop_at > self.now || !self.hand_off.is_counted() || self.is_leaving {
             return;
         }
         self.hand_off.drop_at = self.now + DROP_EVERY;

@@ -1,5 +1,6 @@
 //! Several DHT nodes in virtual time.
 
+mod departures;
 mod hand_off;
 mod operations;
 mod random;

@@ -195,7 +195,7 @@ impl Owners {
                         self.has_dropped |= changes.iter().any(|(_, change)| *change == Change::Drop);
                         inputs.push_back(Input::Persisted { batch });
                     }
-                    Output::Send { to: from, message: Message::Offer { question, records } } => {
+                    Output::Send { to: from, message: Message::Offer { question, records, .. } } => {
                         let has_it = records.0[0].1 == self.digests[usize::from(self.changed[&from])];
                         let positions = if has_it { vec![] } else { vec![0] };
                         let answer = Input::Message { from, message: Message::Lack { question, positions } };

@@ -42,6 +42,8 @@ pub(super) struct World {
     disks: Vec<Disk>,
     replies: BTreeMap<RequestId, (Moment, Reply)>,
     requests: u64,
+    /// Members without a process.
+    stopped: BTreeSet<u8>,
     config: Config,
     verifier: Verifier,
     pub(super) events: Vec<(u8, Event)>,
@@ -58,6 +60,7 @@ impl World {
             disks: Vec::new(),
             replies: BTreeMap::new(),
             requests: 0,
+            stopped: BTreeSet::new(),
             config,
             verifier: Verifier::default(),
             events: Vec::new(),
@@ -86,6 +89,7 @@ impl World {
 
     /// Starts a process on the node's disk; all nodes see it at once.
     pub(super) fn restart(&mut self, n: u8) {
+        self.stopped.remove(&n);
         let generation = Generation::new(self.now().as_millis());
         let replica = ReplicaId { node: node(n), generation };
         let recovered = self.disk(n).index.values().cloned().collect();
@@ -99,13 +103,23 @@ impl World {
         self.tell_members();
     }
 
-    /// kill -9: unwritten state is lost. All nodes notice at once.
+    /// kill -9: unwritten state is lost. All nodes notice at once, and remove it from their members unless it is stopped.
     pub(super) fn kill(&mut self, n: u8) {
         self.hosts.stop(host(n));
         for other in self.up() {
             self.handle(host(other), Input::PeerDown { peer: node(n) });
         }
         self.tell_members();
+    }
+
+    /// Stops the process. The node stays a member.
+    pub(super) fn stop(&mut self, n: u8) {
+        self.stopped.insert(n);
+        self.kill(n);
+    }
+
+    pub(super) fn set_leaving(&mut self, n: u8, is_leaving: bool) {
+        self.handle(host(n), Input::Leaving(is_leaving));
     }
 
     /// Suspends the process: it receives messages but sends none.
@@ -135,8 +149,14 @@ impl World {
 
     fn tell_members(&mut self) {
         let rtt = Some(HOP * 2);
-        let member = |n: &u8| Member { node: node(*n), alive: true, suspect: false, role: Role::Member, rtt };
-        let members: Vec<Member> = self.up().iter().map(member).collect();
+        let member = |n: &u8| Member {
+            node: node(*n),
+            alive: !self.stopped.contains(n),
+            suspect: false,
+            role: Role::Member,
+            rtt,
+        };
+        let members: Vec<Member> = self.up().iter().chain(&self.stopped).map(member).collect();
         for n in self.up() {
             self.handle(host(n), Input::Members { members: members.clone() });
         }

@@ -1,0 +1,127 @@
+//! Members that stop for a while, and members that leave for good.
+
+use super::world::*;
+use crate::testing::node;
+use crate::{Ask, AskError, BlobHash, CellError, Config, Edit, Outcome, RecordKey};
+
+fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
+    let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();
+    for key in &keys {
+        assert!(world.put(n, key, key).0.result.is_ok());
+    }
+    keys
+}
+
+fn hand_over(world: &mut World, n: u8) {
+    world.set_leaving(n, true);
+    world.run_until(ms(30_000), "the hand-off", |world| world.dht(n).sole_copies() == 0);
+}
+
+#[test]
+fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
+    let mut world = World::of(2);
+    world.put(1, "motto", "hello");
+    world.stop(2);
+    assert_eq!(world.get(1, "motto"), ["hello"]);
+    let (reply, _) = world.put(1, "motto", "bye");
+    assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 1, owners: 1, .. })), "{reply:?}");
+}
+
+#[test]
+fn a_miss_names_the_offline_members() {
+    let mut world = World::of(2);
+    world.stop(2);
+    assert_eq!(world.put(1, "ticket", "42").0.unasked, []);
+    world.stop(1);
+    world.restart(2);
+    let blob = RecordKey::Blob(BlobHash::of(b"photo"));
+    let misses = [
+        (get("ticket"), Ok(Outcome::Found(None))),
+        (Ask::Get { key: blob, quorum: None }, Ok(Outcome::Found(None))),
+        (Ask::Find { key: cell("ticket") }, Ok(Outcome::Traced)),
+        (edit("ticket", Edit::Delete), Err(AskError::Cell(CellError::NoSuchRecord))),
+    ];
+    for (ask, result) in misses {
+        let (reply, _) = world.asked(2, ask);
+        assert_eq!((reply.result, reply.unasked), (result, vec![node(1)]));
+    }
+    world.restart(1);
+    assert_eq!(world.get(2, "ticket"), ["42"]);
+    assert_eq!(world.asked(2, get("other")).0.unasked, [], "all members are online");
+}
+
+#[test]
+fn a_miss_names_an_owner_that_did_not_answer() {
+    let mut world = World::of(3);
+    world.hang(3);
+    let (reply, _) = world.asked(1, get("k"));
+    assert_eq!((reply.result, reply.unasked), (Ok(Outcome::Found(None)), vec![node(3)]));
+}
+
+#[test]
+fn a_leaving_member_hands_over_records_that_only_it_holds() {
+    let mut world = World::of(1);
+    let keys = put_many(&mut world, 1, 300);
+    world.asked(1, Ask::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
+    world.set_leaving(1, true);
+    world.run(ms(60_000));
+    assert_eq!(world.dht(1).sole_copies(), 301, "no other member is online");
+    world.join();
+    hand_over(&mut world, 1);
+    world.kill(1);
+    assert_eq!(world.disk(2).blobs.len(), 1);
+    assert!(keys.iter().all(|key| world.get(2, key) == [key.as_str()]));
+}
+
+#[test]
+fn next_owners_keep_the_records_while_the_leaving_member_is_still_online() {
+    let mut world = World::new(4, Config { owners: 1, ..Config::default() }, 1);
+    let keys = put_many(&mut world, 1, 100);
+    world.run(ms(120_000));
+    let held = world.dht(2).sole_copies();
+    assert!(held > 0);
+    hand_over(&mut world, 2);
+    world.run(ms(300_000));
+    assert_eq!((world.dht(2).sole_copies(), world.disk(2).index.len()), (0, held), "it deletes nothing");
+    world.kill(2);
+    assert!(keys.iter().all(|key| world.get(3, key) == [key.as_str()]));
+}
+
+#[test]
+fn members_that_leave_together_do_not_rely_on_each_other() {
+    let mut world = World::of(2);
+    put_many(&mut world, 1, 10);
+    world.set_leaving(1, true);
+    world.set_leaving(2, true);
+    world.run(ms(120_000));
+    assert_eq!([1, 2].map(|n| world.dht(n).sole_copies()), [10, 10]);
+    world.set_leaving(2, false);
+    hand_over(&mut world, 1);
+}
+
+#[test]
+fn a_record_that_the_next_owner_refuses_stays_a_sole_copy() {
+    let mut world = World::of(2);
+    world.stop(2);
+    put_many(&mut world, 1, 3);
+    world.disk(2).full = true;
+    world.restart(2);
+    world.set_leaving(1, true);
+    world.run(ms(120_000));
+    assert_eq!(world.dht(1).sole_copies(), 3);
+    assert_eq!(world.asked(2, get("key/0")).0.unasked, [node(1)]);
+    world.disk(2).full = false;
+    world.run_until(ms(60_000), "the hand-off", |world| world.dht(1).sole_copies() == 0);
+}
+
+#[test]
+fn a_member_that_cancels_its_departure_is_an_owner_again() {
+    let mut world = World::of(3);
+    hand_over(&mut world, 3);
+    world.run(ms(1_000));
+    world.put(3, "k", "hello");
+    assert_eq!(world.holders(&cell("k")), [1, 2].into());
+    world.set_leaving(3, false);
+    world.run(ms(5_000));
+    assert_eq!(world.holders(&cell("k")), [1, 2, 3].into());
+}
