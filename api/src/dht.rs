@@ -155,6 +155,9 @@ pub struct DhtFound {
     pub took_ms: f64,
     /// Whom it was asked of, the nearest first.
     pub asked: Vec<DhtAsked>,
+    /// If there are no holders: the names of the members that may hold it and could not be asked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unasked: Vec<String>,
 }
 
 /// One member that was asked.
@@ -286,6 +289,9 @@ pub struct DhtRecords {
     pub records: Vec<DhtRow>,
     /// Where the next page starts (`?after=`); null on the last.
     pub next: Option<String>,
+    /// The names of the members that are offline or leaving, and may hold records that no owner has received.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unasked: Vec<String>,
 }
 
 /// One record that the answering daemon holds.

@@ -21,6 +21,8 @@ pub enum Exit {
     Timeout = 5,
     /// The condition of a write does not hold, and nothing is written.
     Unmet = 6,
+    /// A record was not found, but members that may hold it could not be asked.
+    Inconclusive = 7,
     /// A bug in chinwag.
     Bug = 70,
     /// Ctrl-C, as shells number it.
@@ -47,6 +49,8 @@ pub enum Kind {
     NoSuchKey,
     /// The set has no such element.
     NoSuchElement,
+    /// A record or element of the DHT was not found, but members that may hold it could not be asked.
+    Inconclusive,
     /// No member has this name or id.
     NoSuchMember,
     /// The write is durable here, but too few members held it in time.
@@ -127,6 +131,7 @@ impl Kind {
     pub const TABLE: [(Kind, Exit, u16); Kind::Unknown as usize + 1] = [
         (Kind::NoSuchKey, Exit::No, 404),
         (Kind::NoSuchElement, Exit::No, 404),
+        (Kind::Inconclusive, Exit::Inconclusive, 503),
         (Kind::NoSuchMember, Exit::No, 404),
         (Kind::WaitNotMet, Exit::No, 409),
         (Kind::ConditionFailed, Exit::Unmet, 412),
@@ -204,6 +209,22 @@ impl Failure {
         Failure { kind, message: message.into(), because: Vec::new(), tries: Vec::new(), op: None, exit }
     }
 
+    /// A miss in the DHT that isn't definite: `what` was not found, and the members in `unasked` may hold it.
+    pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
+        const NAMED_MAX: usize = 5;
+        let names = match unasked {
+            [first @ .., last] if (1..NAMED_MAX).contains(&first.len()) => {
+                format!("{} and {last}", first.join(", "))
+            }
+            _ if unasked.len() > NAMED_MAX => {
+                format!("{} and {} more", unasked[..NAMED_MAX].join(", "), unasked.len() - NAMED_MAX)
+            }
+            _ => unasked.concat(),
+        };
+        Failure::new(Kind::Inconclusive, format!("{what}: not found here; {names} could not be asked"))
+            .hint("chinwag members")
+    }
+
     /// About this operation of a write.
     #[must_use]
     pub const fn at(mut self, op: usize) -> Self {
@@ -254,6 +275,17 @@ mod tests {
         assert_eq!((parse(5).kind, parse(5).exit()), (Kind::Unknown, Exit::Timeout));
         assert_eq!(parse(0).exit(), Exit::Refused);
         assert_eq!(parse(99).exit(), Exit::Refused);
+    }
+
+    #[test]
+    fn an_inconclusive_miss_names_at_most_five_members() {
+        let names = ["a", "b", "c", "d", "e", "f", "g"].map(String::from);
+        for (count, named) in
+            [(1, "a"), (2, "a and b"), (5, "a, b, c, d and e"), (7, "a, b, c, d, e and 2 more")]
+        {
+            let message = Failure::inconclusive("k", &names[..count]).message;
+            assert_eq!(message, format!("k: not found here; {named} could not be asked"));
+        }
     }
 
     #[test]

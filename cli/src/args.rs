@@ -12,7 +12,8 @@ use std::path::PathBuf;
 /// Ask a chinwag daemon, or run one.
 ///
 /// Commands ask the daemon of this machine; -n and -o choose among several. Exit codes: 0 yes, 1 no or --wait not met,
-/// 2 usage, 3 no daemon reachable, 4 refused, 5 timeout, 6 a condition that does not hold, 70 a bug, 130 interrupted.
+/// 2 usage, 3 no daemon reachable, 4 refused, 5 timeout, 6 a condition that does not hold, 7 not found
+/// while members are offline, 70 a bug, 130 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, max_term_width = 100)]
 pub(crate) struct Cli {

@@ -337,3 +337,41 @@ async fn two_of_five_may_die_and_another_come() {
     let found = zeta.client.dht_find_cell("k0", None).await.unwrap();
     assert!(found.asked.iter().all(|asked| asked.verdict != DhtVerdict::Refused), "{found:?}");
 }
+
+#[tokio::test]
+async fn one_of_two_members_serves_records_after_the_other_stops() {
+    let ground = Ground::new();
+    let [a, _b] = ground.overlay(["a", "b"]).await;
+    ground.type_in("-n a dht put motto hello --w 2").await.exits(0);
+    ground.type_in("-n b stop").await.exits(0);
+    assert_eq!(get(&a, "motto").await, Ok(register("hello")));
+    put(&a, "motto", "bye").await;
+}
+
+#[tokio::test]
+async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
+    let ground = Ground::new();
+    let [desk, mut travel] = ground.overlay(["desk", "travel"]).await;
+    ground.type_in("-n travel dht get ticket").await.exits(1);
+    ground.type_in("-n travel stop").await.exits(0);
+    put(&desk, "ticket", "42").await;
+    ground.type_in("-n desk stop").await.exits(0);
+    travel = ground.start(&travel.name).await;
+    eventually("travel knows that desk is offline", async || {
+        let got = get(&travel, "ticket").await;
+        assert_ne!(got, Err(Kind::NoSuchKey));
+        so(got == Err(Kind::Inconclusive), || format!("{got:?}"))
+    })
+    .await;
+    let cat = format!("cat {}", BlobHash::of(b"photo"));
+    for command in ["get ticket", "del ticket", "find ticket", "ls", &cat] {
+        let told = ground.type_in(&format!("-n travel dht {command}")).await;
+        told.exits(7).says("desk could not be asked");
+    }
+    let _desk = ground.start(&desk.name).await;
+    eventually("the record is read", async || {
+        let got = get(&travel, "ticket").await;
+        so(got == Ok(register("42")), || format!("{got:?}"))
+    })
+    .await;
+}

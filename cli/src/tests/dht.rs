@@ -58,7 +58,9 @@ async fn a_find_tells_in_a_line_and_draws_when_asked() {
         let holders = u64::from(!request.path.contains("nothing"));
         let verdict = if holders > 0 { DhtVerdict::Holds } else { DhtVerdict::Absent };
         let asked = vec![asked("alpha", 0, verdict), asked("be\u{1b}[2Jta", 1, DhtVerdict::Late)];
-        Says::yes(&DhtFound { record: "/chinwag/cell/k".into(), owners: 2, holders, took_ms: 1.2, asked })
+        let unasked = request.path.contains("yet").then(|| "cleo".to_owned()).into_iter().collect();
+        let record = "/chinwag/cell/k".into();
+        Says::yes(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })
     });
     let line = "k is on 1 of 2 owners: alpha · after 1.2 ms\n";
     assert_eq!(world.chinwag(&["dht", "find", "k"]).await, ran(0, line, ""));
@@ -67,6 +69,9 @@ async fn a_find_tells_in_a_line_and_draws_when_asked() {
     assert!(drawn.out.contains("be\\u{1b}[2Jta") && drawn.out.contains('●'), "{}", drawn.out);
     let nobody = world.chinwag(&["dht", "find", "nothing"]).await;
     assert_eq!(nobody, ran(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
+    let line = "none of 2 asked members holds nothing-yet · after 1.2 ms\n";
+    let unsure = ran(7, line, "nothing-yet: not found here; cleo could not be asked\n");
+    assert_eq!(world.chinwag(&["dht", "find", "nothing-yet"]).await, unsure);
     let hash = "ab".repeat(32);
     world.chinwag(&["dht", "find", &hash]).await;
     assert_eq!(world.fakes[0].asked().pop().unwrap().path, format!("/v1/dht/find/blob/{hash}"));
@@ -86,7 +91,7 @@ async fn a_list_is_a_table_of_all_pages() {
             publisher: "ada".into(),
         };
         let records = if second { vec![row(Some("a"), Some(1))] } else { vec![row(None, None)] };
-        Says::yes(&DhtRecords { records, next: (!second).then(|| "c".into()) })
+        Says::yes(&DhtRecords { records, next: (!second).then(|| "c".into()), unasked: Vec::new() })
     });
     let hash = "ab".repeat(32);
     let out = format!(

@@ -74,7 +74,10 @@ pub(super) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri)
         }
         _ => None,
     };
-    let Some((cell, read, expires)) = found else { return Err(missing(&engine, &key).await?.into()) };
+    let Some((cell, read, expires)) = found else {
+        told.check_definite()?;
+        return Err(missing(&engine, &key).await?.into());
+    };
     let content = engine
         .look(move |_, observer, _| {
             // The member that has signed a value is its author, whatever its dot says.
@@ -115,6 +118,7 @@ async fn find(engine: &Engine, key: RecordKey, uri: &Uri) -> Answered<DhtFound> 
         holders: told.trace.iter().filter(|asked| asked.verdict.holds()).count() as u64,
         took_ms: told.took_ms,
         asked: told.trace,
+        unasked: told.unasked,
     }))
 }
 
@@ -162,6 +166,9 @@ pub(super) async fn blob(
             None => engine.find_blob(hash).await,
         },
     };
+    if found.is_none() {
+        told.check_definite()?;
+    }
     let bytes = found.ok_or_else(|| {
         let failure = Failure::new(Kind::NoSuchKey, format!("no such blob: {hash}"));
         failure.hint(format!("chinwag dht find {hash} --trace"))
@@ -181,7 +188,8 @@ pub(super) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtReco
 /// Looks at so many rows that the driver's task is not held up, and no more.
 fn page(node: &Node, observer: &Observer, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
     let me = node.membership().me();
-    let mut page = DhtRecords { records: Vec::new(), next: None };
+    let unasked = node.dht().absent_holders().map(|member| observer.name(&member)).collect();
+    let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
     for (looked_at, (id, held, _)) in node.dht().store().after(after).enumerate() {
         if looked_at == SCAN_RECORDS_MAX || page.records.len() == limit {
             return page;
@@ -248,6 +256,8 @@ struct Told {
     key: RecordKey,
     result: Result<Outcome, AskError>,
     trace: Vec<DhtAsked>,
+    /// After a miss: the names of possible holders that could not be asked.
+    unasked: Vec<String>,
     owners: usize,
     took_ms: f64,
 }
@@ -261,19 +271,33 @@ impl Told {
     ) -> Result<Self, Failure> {
         let begun = clock::now();
         let within = timeout_ms.map_or(ASK_WITHIN, Duration::from_millis);
-        let chinwag_dht::Reply { result, trace } = ask_owners(engine, ask, within).await?;
+        let chinwag_dht::Reply { result, trace, unasked } = ask_owners(engine, ask, within).await?;
         let took_ms = clock::now().since(begun).as_secs_f64() * 1_000.0;
         let wanted = key.clone();
-        let (trace, owners) = engine
+        let (trace, unasked, owners) = engine
             .look(move |node, observer, _| {
                 let owners = node.dht().owners_of(&wanted).len();
-                (trace.iter().map(|a| asked(a, owners, observer)).collect(), owners)
+                let mut unasked: Vec<String> = unasked.iter().map(|member| observer.name(member)).collect();
+                unasked.sort();
+                (trace.iter().map(|a| asked(a, owners, observer)).collect(), unasked, owners)
             })
             .await?;
-        Ok(Told { key, result, trace, owners, took_ms })
+        Ok(Told { key, result, trace, unasked, owners, took_ms })
+    }
+
+    /// Fails if the request was a miss that isn't definite.
+    fn check_definite(&self) -> Result<(), Failure> {
+        if self.unasked.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::inconclusive(&name(&self.key), &self.unasked))
+        }
     }
 
     fn outcome(&self) -> Result<Outcome, Failure> {
+        if self.result.is_err() {
+            self.check_definite()?;
+        }
         self.result.clone().map_err(|error| {
             let failure = ask_failure(error, &self.key);
             if failure.kind != Kind::Timeout {
@@ -324,7 +348,7 @@ fn ask_failure(error: AskError, key: &RecordKey) -> Failure {
         AskError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
         AskError::Refused { why } => {
             let kind = match why {
-                Refusal::Busy => Kind::Busy,
+                Refusal::Busy | Refusal::Leaving => Kind::Busy,
                 Refusal::Disk(_) => Kind::Storage,
                 Refusal::Reader => Kind::ReadOnly,
                 Refusal::Publisher => Kind::Permission,

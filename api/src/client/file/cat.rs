@@ -18,7 +18,8 @@ use tokio::task::JoinHandle;
 /// the file.
 ///
 /// # Errors
-/// `no_such_key` if the name or a part of the file is not found; errors of the daemon and of `writer`.
+/// `no_such_key` if the name or a part of the file is not found, or `inconclusive` if an offline member may hold it;
+/// errors of the daemon and of `writer`.
 pub async fn cat(
     client: &Client,
     hash: BlobHash,

@@ -44,7 +44,7 @@ where
         match request().await {
             Err(Failure { kind: Kind::Busy | Kind::Timeout, .. }) => {}
             // A chunk that a manifest names was stored: its owners can be handing it over at this moment.
-            Err(Failure { kind: Kind::NoSuchKey, .. }) if missing_too => {}
+            Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) if missing_too => {}
             done => return done,
         }
         tokio::time::sleep(pause).await;

@@ -62,6 +62,10 @@ impl FindArgs {
             }
             context.out.line(&summary(&self.target, &found))?;
         }
+        if !found.unasked.is_empty() {
+            context.out.say(&printable(&Failure::inconclusive(&self.target, &found.unasked).message))?;
+            return Ok(Exit::Inconclusive);
+        }
         Ok(if found.holders > 0 { Exit::Yes } else { Exit::No })
     }
 }

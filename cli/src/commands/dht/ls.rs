@@ -8,7 +8,7 @@ use chinwag_base::key::printable;
 /// List the records on this daemon
 ///
 /// RANK counts the members that are nearer to the record. A stray is a record that this daemon no longer owns; it is
-/// dropped once all owners hold it.
+/// dropped once all owners hold it. If the list is empty and members are offline, the exit code is 7.
 #[derive(Debug, clap::Args)]
 pub(super) struct LsArgs {
     /// Only records whose key or hash begins with this
@@ -31,7 +31,7 @@ impl LsArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let client = context.client()?;
         let mut query = DhtRecordsQuery { prefix: self.prefix, limit: None, after: None };
-        let mut all = DhtRecords { records: Vec::new(), next: None };
+        let mut all = DhtRecords { records: Vec::new(), next: None, unasked: Vec::new() };
         loop {
             let left = (self.limit as usize).saturating_sub(all.records.len());
             query.limit = u32::try_from(left).ok();
@@ -39,15 +39,17 @@ impl LsArgs {
             all.records.extend(page.records.into_iter().take(left));
             // The same position twice would make this loop endless.
             let is_stuck = page.next == query.after;
-            all.next = page.next;
+            (all.next, all.unasked) = (page.next, page.unasked);
             if all.next.is_none() || is_stuck || all.records.len() >= self.limit as usize {
                 break;
             }
             query.after = all.next.clone();
         }
         all.records.sort_by(|a, b| (&a.key, a.hash).cmp(&(&b.key, b.hash)));
+        let exit =
+            if all.records.is_empty() && !all.unasked.is_empty() { Exit::Inconclusive } else { Exit::Yes };
         if context.out.json(&all)? {
-            return Ok(Exit::Yes);
+            return Ok(exit);
         }
         let rows: Vec<Vec<String>> = all.records.iter().map(row).collect();
         context.out.table(&COLUMNS, &rows, |_| None)?;
@@ -57,7 +59,13 @@ impl LsArgs {
                 text::thousands(self.limit.into())
             ))?;
         }
-        Ok(Exit::Yes)
+        if !all.unasked.is_empty() {
+            let names = text::list(&all.unasked);
+            context
+                .out
+                .say(&format!("{} could not be asked, and may hold other records.", printable(&names)))?;
+        }
+        Ok(exit)
     }
 }
 
