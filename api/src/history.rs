@@ -127,12 +127,12 @@ pub struct LatestWrite {
     pub origin: String,
     /// How many members have it, as far as this daemon knows; this one is counted.
     pub on: u64,
-    /// How many members there are. Those that have left are not counted, those that are down are.
+    /// How many members there are, online or not.
     pub of: u64,
-    /// How long it took, from `at_unix_ms`, until this daemon knew that each running member has it. Null until then, and
-    /// again when members that did not run at the time have received it too.
+    /// The time from the write, by its writer's clock, until this daemon knew that all members have it. Null while a member
+    /// lacks it.
     pub after_ms: Option<u64>,
-    /// The names of running members that are not known to have it; of many only some.
+    /// The names of members that are not known to have it; of many only some.
     #[serde(default)]
     pub lacked_by: Vec<String>,
 }

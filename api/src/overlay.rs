@@ -106,7 +106,7 @@ pub struct JoinReply {
     pub through: Through,
     /// How long it took.
     pub after_ms: u64,
-    /// Members alive, this one among them.
+    /// All members, online or not, including this one.
     pub members: u64,
     /// Live keys.
     pub keys: u64,

@@ -54,8 +54,11 @@ pub struct Status {
     pub keys: u64,
     /// The digest of the whole replicated state. Equal digests mean equal state.
     pub digest: Digest,
-    /// How many of the other live members had the same state at the last exchange.
+    /// How many of all members are known to have this state.
     pub in_step: InStep,
+    /// Writes that no other member has acknowledged. Zero if there is no other member.
+    #[serde(default)]
+    pub only_here: u64,
     /// Progress of the transfer of whole cells, while this daemon is new or was away for long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coming: Option<Coming>,
@@ -159,6 +162,13 @@ pub struct Counts {
     pub stopped: u64,
 }
 
+impl Counts {
+    /// The members that are alive or suspected.
+    pub const fn online(&self) -> u64 {
+        self.alive + self.suspect
+    }
+}
+
 /// A member's suspicion.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Phi {
@@ -170,12 +180,12 @@ pub struct Phi {
     pub down_at: f64,
 }
 
-/// How many other members have the same state.
+/// How many members have the same state. Both numbers include this daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct InStep {
-    /// Live members whose last known digest is that of this daemon.
-    pub peers: u64,
-    /// Other live members.
+    /// Online members whose last known digest is that of this daemon.
+    pub members: u64,
+    /// All members, online or not.
     pub of: u64,
 }
 

@@ -62,6 +62,10 @@ pub enum TracePath {
     Silent,
     /// That member is not connected to the asked daemon, and so was not asked.
     Unconnected,
+    /// That member is down or stopped, and has not confirmed the write.
+    Offline,
+    /// That member is down or stopped, and made or confirmed the write before.
+    OfflineHolds,
     /// A way that this build does not know.
     #[serde(other)]
     Unknown,

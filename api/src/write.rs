@@ -19,7 +19,8 @@ pub struct WriteRequest {
     /// On how many members to wait until they hold the write durably. Without it, on none but this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// How long to wait for them.
+    /// How long to wait for them, also for offline members. Without it, the wait ends as soon as the online members can't meet it,
+    /// and after ten seconds at the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -248,20 +249,22 @@ impl FromStr for Condition {
     }
 }
 
-/// How many members must hold a write. As JSON `"majority"`, `"all"` or a number.
+/// How many members must hold a write. As JSON `"all"`, `"majority"`, `"online"` or a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Wait {
-    /// More than half of all members but those that left.
+    /// More than half of all members, online or not.
     Majority,
-    /// All that are alive at the call.
+    /// All members, online or not.
     All,
+    /// The members that are online at the call, which may be the writer alone.
+    Online,
     /// So many, the writer among them.
     Members(u32),
 }
 
 /// A text that is not a [`Wait`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected majority, all or a number of members")]
+#[error("expected all, majority, online or a number of members")]
 pub struct WaitError;
 
 impl FromStr for Wait {
@@ -270,6 +273,7 @@ impl FromStr for Wait {
         match s {
             "majority" => Ok(Wait::Majority),
             "all" => Ok(Wait::All),
+            "online" => Ok(Wait::Online),
             number => number.parse().map(Wait::Members).map_err(|_| WaitError),
         }
     }
@@ -280,6 +284,7 @@ impl fmt::Display for Wait {
         match self {
             Wait::Majority => f.write_str("majority"),
             Wait::All => f.write_str("all"),
+            Wait::Online => f.write_str("online"),
             Wait::Members(n) => n.fmt(f),
         }
     }
@@ -297,7 +302,7 @@ impl Serialize for Wait {
 impl<'de> Deserialize<'de> for Wait {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged, expecting = "expected \"majority\", \"all\" or a number of members")]
+        #[serde(untagged, expecting = "expected \"all\", \"majority\", \"online\" or a number of members")]
         enum Form {
             Members(u32),
             Word(String),
@@ -321,17 +326,21 @@ impl fmt::Display for Token {
     }
 }
 
-/// `POST /v1/write`. The write is durable on the answering daemon, whether the wait was met or not.
+/// `POST /v1/write`. The write is durable on the answering daemon, whether the wait was met (status 200) or not
+/// (202). It must not be repeated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteReply {
     /// The write's name, for `?after=`.
     pub token: Token,
     /// How many members hold it durably, as far as this one knows.
     pub holders: u64,
-    /// Of how many: all but those that left.
+    /// Of how many: all members, online or not.
     pub of: u64,
     /// Whether the wait was met; true without one.
     pub met: bool,
+    /// If the wait was not met, the members that have not confirmed the write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacking: Vec<crate::ReachMember>,
     /// How long it took, the wait included.
     pub after_ms: f64,
     /// What became of each operation, in their order.

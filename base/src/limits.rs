@@ -100,6 +100,17 @@ pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
 pub const TRACED_WRITES_MAX: usize = 4_096;
 /// Concurrent traces; each waits up to two seconds for the members' answers.
 pub const TRACES_OPEN_MAX: usize = 16;
+/// How long a `--wait` without a timeout lasts at most. Longer than the detection of a silent member on a local network.
+pub const WAIT_DEFAULT_MS: u64 = 10_000;
+/// How long a `--wait` that the online members can't meet still collects their confirmations: a round trip and an fsync on a slow
+/// link, and short enough to feel immediate.
+pub const WAIT_UNREACHABLE_MS: u64 = 1_000;
+/// How long a difference with a connected peer may make no progress before it is a health problem. Several time-outs and retries
+/// of an exchange fit into it.
+pub const SYNC_STUCK_MS: u64 = 60_000;
+/// Minimum time between two writes of the members' acknowledged clocks. After a crash, the writes of this time may be counted as
+/// being only on this machine.
+pub const ACKNOWLEDGED_STORE_MS: u64 = 10_000;
 /// Clients with an open `--wait`. Each costs a row and a scan per acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
 

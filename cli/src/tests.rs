@@ -584,7 +584,17 @@ async fn an_expiry_has_its_date() {
 }
 
 fn written(met: bool, result: Outcome) -> WriteReply {
-    WriteReply { token: Token("t".into()), holders: 2, of: 3, met, after_ms: 94.0, results: vec![result] }
+    let down = ReachMember { name: "cy".into(), id: id(), state: MemberState::Down };
+    let lacking = if met { Vec::new() } else { vec![down] };
+    WriteReply {
+        token: Token("t".into()),
+        holders: 2,
+        of: 3,
+        met,
+        lacking,
+        after_ms: 94.0,
+        results: vec![result],
+    }
 }
 
 #[tokio::test]
@@ -596,11 +606,11 @@ async fn a_write_tells_who_holds_it_and_a_wait_that_was_not_met_is_a_no() {
     let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms\n";
     assert_eq!(world.chinwag(&["set", "greeting", "hello", "--wait", "majority"]).await, ran(0, line, ""));
     let told = world.chinwag(&["set", "greeting", "hello", "--wait", "all", "--timeout", "0.5"]).await;
-    let error = "error: the write is safe on this machine, but all members did not confirm it in time\n  2 of 3 hold it after 94 ms\n  try: chinwag members\n";
+    let error = "error: saved here, but on 2 of 3 members (cy down)\n  --wait all is not met; the write stands and keeps spreading, so don't repeat it\n  try: chinwag members\n";
     assert_eq!(told, ran(1, line, error));
     let asked: Vec<String> = world.fakes[0].asked().into_iter().map(|a| a.body).collect();
     let op = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]"#;
-    assert_eq!(asked[0], format!(r#"{op},"wait":"majority","timeout_ms":10000}}"#));
+    assert_eq!(asked[0], format!(r#"{op},"wait":"majority"}}"#));
     assert_eq!(asked[1], format!(r#"{op},"wait":"all","timeout_ms":500}}"#));
 }
 

@@ -57,6 +57,12 @@ pub(crate) fn list(words: &[String]) -> String {
     }
 }
 
+/// `2 writes are only on this machine`; `None` for zero.
+pub(crate) fn only_here(writes: u64) -> Option<String> {
+    let are = if writes == 1 { "is" } else { "are" };
+    (writes > 0).then(|| format!("{} {are} only on this machine", count(writes, "write")))
+}
+
 /// `a, b and 3 more`: names of keys or members, escaped.
 pub(crate) fn names(names: &[String]) -> String {
     const NAMED_MAX: usize = 8;

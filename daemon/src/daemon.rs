@@ -236,11 +236,18 @@ impl Handle {
     }
 
     /// Writes: all of `ops` or none, durable here when this returns, and on as many members as `wait` says unless
-    /// `timeout` passes first ([`Written::met`] tells).
+    /// `timeout` passes first ([`Written::met`] tells). With `None`, the wait ends as soon as the online members can't meet it,
+    /// and after ten seconds at the latest.
     ///
     /// # Errors
     /// A refusal; nothing has been written then.
-    pub async fn write(&self, ops: Vec<Op>, wait: Wait, timeout: Duration) -> Result<Written, Failure> {
+    pub async fn write(
+        &self,
+        ops: Vec<Op>,
+        wait: Wait,
+        timeout: impl Into<Option<Duration>>,
+    ) -> Result<Written, Failure> {
+        let timeout = timeout.into();
         let engine = self.shared.running().await?;
         http::commit(&engine, ops, wait, timeout).await?.map_err(http::write_failure)
     }

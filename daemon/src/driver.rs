@@ -15,7 +15,7 @@ use crate::nat::Mapper;
 use crate::network::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::observe::{Observer, Row};
 use crate::records::{RecordStorage, RecordsStored};
-use crate::storage::{Compacted, Snapshot, Storage, Stored};
+use crate::storage::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
 use chinwag_api::event::Level;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Address, Core, Digest, Grant, Lane, Moment, NodeId, Notice, RequestId};
@@ -125,6 +125,8 @@ pub(crate) struct Turn {
     snapshots: VecDeque<oneshot::Sender<Result<(Snapshot, Live), String>>>,
     compactions: Vec<oneshot::Sender<Result<Compacted, String>>>,
     budgets: Budgets,
+    /// `None` until the node has its replicated state.
+    acknowledged: Option<AcknowledgedClocks>,
     /// Whether this process was paused since it last took frames.
     was_stalled: bool,
     /// When it last stopped taking frames.
@@ -159,6 +161,7 @@ impl Driver {
                 self.handle(now, Input::Wall(clock::wall()));
                 lock(&self.gauges).sample(now);
                 self.recorder.look(now, clock::wall(), &self.node);
+                self.follow_replication(now);
                 self.cancel_abandoned(now);
                 self.announce(now);
                 next_wall = now + WALL_EVERY;
@@ -204,7 +207,20 @@ impl Driver {
         evicted.for_each(|(peer, _)| network.close(*peer));
     }
 
-    async fn stop(self, stopped: Stopped) -> Stopped {
+    /// Publishes the stuck differences for the health check, and stores changed acknowledgements.
+    fn follow_replication(&mut self, now: Moment) {
+        let gossip = self.node.gossip();
+        let stuck = gossip.stuck().map(|(peer, lasted)| (self.observer.name(&peer), lasted));
+        lock(&self.gauges).stuck_peers = stuck.collect();
+        if let Some(acknowledged) = &mut self.turn.acknowledged {
+            acknowledged.store_if_due(gossip, &self.storage, now);
+        }
+    }
+
+    async fn stop(mut self, stopped: Stopped) -> Stopped {
+        if let Some(acknowledged) = &mut self.turn.acknowledged {
+            acknowledged.store(self.node.gossip(), &self.storage);
+        }
         if let Some((network, _)) = self.network {
             network.shutdown().await;
         }
@@ -496,6 +512,7 @@ impl Driver {
             Command::Recover(gossip, rows) => {
                 rows.into_iter().for_each(|row| self.observer.tell(clock::wall(), row, None));
                 self.node.recover(now, clock::wall(), *gossip);
+                self.turn.acknowledged = Some(AcknowledgedClocks::new(self.node.gossip(), now));
                 self.drain();
             }
             Command::Call(ask, reply) => {

@@ -365,6 +365,7 @@ impl Engine {
             stuck("records", "the disk has not finished a read of DHT records", reading, CHECK_DISK),
             refused("storage", "changes of the member list", gauges.members_fault),
             refused("records", "DHT records", gauges.records_fault),
+            crate::health::sync_stuck(&gauges.stuck_peers),
             stuck("node", "the task that owns the node has not run", &self.driving, restart),
             self.network.as_ref().and_then(|network| {
                 let what = "the task that owns the connections has not run";

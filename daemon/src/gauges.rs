@@ -4,6 +4,7 @@ use crate::nat::Exposure;
 use crate::network::Path;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Traffic, connections and storage faults, for the API.
 #[derive(Debug, Clone, Default)]
@@ -28,6 +29,8 @@ pub(crate) struct Gauges {
     /// Exchanges of state that timed out since the last complete one, by peer. Only members have exchanges, so it is
     /// bounded as they are.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
+    /// Names of the connected members whose difference makes no progress, each with the time since the last progress.
+    pub(crate) stuck_peers: Vec<(String, Duration)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,
     samples: Vec<(Moment, [u64; 3])>,

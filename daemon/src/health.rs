@@ -54,6 +54,7 @@ impl Trouble {
             "records" => "records_refused",
             "node" | "network" => "stuck",
             "listen" => "not_listening",
+            "sync" => "sync_stuck",
             "restarting" | "leaving" => return None,
             kind => kind,
         })
@@ -265,6 +266,14 @@ async fn look(shared: &Shared, deaf: &mut Option<Instant>) {
     );
 }
 
+/// The problem of differences that make no progress, given each peer's name and the time since the last progress.
+pub(crate) fn sync_stuck(peers: &[(String, Duration)]) -> Option<Trouble> {
+    let (name, lasted) = peers.iter().max_by_key(|(_, lasted)| *lasted)?;
+    let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
+    let message = format!("the sync with {name}{others} has made no progress for {}", span(*lasted));
+    Some(Trouble::new("sync", message, format!("chinwag diff {name}    and chinwag doctor on that member")))
+}
+
 pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(dir).ok()?;
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
@@ -320,6 +329,15 @@ mod tests {
         assert_eq!(worst(&[of("storage").stuck(), of("listen")]), Some("disk_stuck"));
         assert_eq!(worst(&[of("storage")]), Some("writes_refused"));
         assert_eq!(worst(&[of("config")]), Some("config"));
+    }
+
+    #[test]
+    fn a_stuck_sync_is_a_problem_that_names_the_longest_one() {
+        assert_eq!(sync_stuck(&[]), None);
+        let peers = [("bob", 61), ("cleo", 90)].map(|(name, s)| (name.to_owned(), Duration::from_secs(s)));
+        let trouble = sync_stuck(&peers).unwrap();
+        assert!(trouble.message.starts_with("the sync with cleo and 1 more has made no progress for "));
+        assert_eq!(worst(&[trouble]), Some("sync_stuck"));
     }
 
     #[test]

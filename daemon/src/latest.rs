@@ -6,18 +6,17 @@ use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::Dot;
 use chinwag_gossip::Gossip;
-use chinwag_membership::State;
-use chinwag_node::Node;
 use std::collections::VecDeque;
 
 /// Names of members without a change that are listed. The counts show how many there are.
 const LACKING_MAX: usize = 8;
+const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
 
 /// The changes, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     changes: VecDeque<Traced>,
-    /// Number of the oldest ones that have reached all live peers.
+    /// Number of the oldest ones that have reached all members.
     settled: usize,
 }
 
@@ -26,21 +25,23 @@ struct Traced {
     dot: Dot,
     /// `on`, `of` and `lacked_by` are filled in on request.
     shown: LatestWrite,
+    /// The time from the write until it became visible here.
+    age_ms: u64,
     way: Way,
 }
 
 /// How far a change has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Way {
-    /// This live peer is not known to have it. Peers before it, in id order, are.
+    /// This member is not known to have it. Members before it, in id order, are.
     LackedFrom(NodeId),
-    /// All live peers had it, and so many members with this one.
-    Everywhere { on: u64 },
+    /// All members had it.
+    Everywhere,
 }
 
 impl Latest {
-    /// Adds a change that became visible.
-    pub(crate) fn push(&mut self, dot: Dot, change: &Change) {
+    /// Adds a change that became visible `age_ms` after it was written.
+    pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
         let (what, cut) = shortened(&change.what);
         let shown = LatestWrite {
             at_unix_ms: change.at_unix_ms,
@@ -54,16 +55,16 @@ impl Latest {
             after_ms: None,
             lacked_by: Vec::new(),
         };
-        self.changes.push_back(Traced { dot, shown, way: Way::LackedFrom(NodeId::from_bytes([0; 32])) });
+        self.changes.push_back(Traced { dot, shown, age_ms, way: Way::LackedFrom(FIRST_ID) });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
             self.settled = self.settled.saturating_sub(1);
         }
     }
 
-    /// Notes which changes have reached all live peers. Call it when their clocks may have changed.
+    /// Notes which changes have reached all members. Call it when their clocks may have changed.
     pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        let is_settled = |change: &&Traced| matches!(change.way, Way::Everywhere { .. });
+        let is_settled = |change: &&Traced| change.way == Way::Everywhere;
         self.settled += self.changes.range(self.settled..).take_while(is_settled).count();
         if self.settled == self.changes.len() {
             return;
@@ -81,38 +82,26 @@ impl Latest {
                 behind = Some(peer);
                 continue;
             }
-            let all = gossip.holders(change.dot, NodeId::from_bytes([0; 32]));
-            change.way = Way::Everywhere { on: 1 + all.count() as u64 };
-            change.shown.after_ms = Some(now.unix_ms().saturating_sub(change.shown.at_unix_ms));
+            change.way = Way::Everywhere;
+            let here_for_ms = now.unix_ms().saturating_sub(change.shown.at_unix_ms);
+            change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
         }
     }
 
     /// The newest changes, at most `limit`.
-    pub(crate) fn list(
-        &self,
-        limit: usize,
-        node: &Node,
-        observer: &Observer,
-        now: chinwag_base::Moment,
-    ) -> Writes {
-        let of =
-            node.membership().liveness(now).filter(|member| member.state != State::Stopped).count() as u64;
+    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, observer: &Observer) -> Writes {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
-            let holders = node.gossip().holders(change.dot, NodeId::from_bytes([0; 32]));
-            let (with, without): (Vec<_>, Vec<_>) = holders.partition(|(_, has)| *has);
-            let with = 1 + with.len() as u64;
-            let mut shown = LatestWrite { on: with, ..change.shown.clone() };
-            match change.way {
-                // Members that were down or cut off may have received it since. Then the time says nothing about them.
-                Way::Everywhere { on } if with > on => shown.after_ms = None,
-                Way::Everywhere { on } => shown.on = on,
-                Way::LackedFrom(_) => {
-                    let names = without.iter().take(LACKING_MAX).map(|(id, _)| observer.name(id));
-                    shown.lacked_by = names.collect();
-                }
+            let (with, without): (Vec<_>, Vec<_>) =
+                gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
+            let on = 1 + with.len() as u64;
+            LatestWrite {
+                on,
+                of: on + without.len() as u64,
+                // A member may have joined, or lost its disk, since all had it.
+                after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
+                lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| observer.name(id)).collect(),
+                ..change.shown.clone()
             }
-            shown.of = of.max(shown.on);
-            shown
         });
         Writes { writes: shown.collect() }
     }

@@ -9,7 +9,7 @@ use crate::storage::replaced::file_name;
 use chinwag_api::event::Level;
 use chinwag_api::{Bytes, CellKind, Change, Count, NodeEvent, TracePath, What, Writes};
 use chinwag_base::limits::CHANGE_WAS_BYTES_MAX;
-use chinwag_base::{Key, Moment, Name, NodeId, WallTime};
+use chinwag_base::{Key, Name, NodeId, WallTime};
 use chinwag_crdt::{Kind, Read, Replica};
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
@@ -95,7 +95,7 @@ impl Observer {
         if let Event::Gossip(Gossip::Applied { change, path, age_ms }) = event {
             let changes = self.changes(at, change, *path, *age_ms, replica);
             if let Some(dot) = change.dot {
-                changes.iter().for_each(|change| self.latest.push(dot, change));
+                changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
             }
             // The row takes longer to build than the write takes to apply.
             if !is_logged(level_of_write(*path)) && !self.listeners.has_event_readers() {
@@ -111,14 +111,14 @@ impl Observer {
         self.tell(at, row, None);
     }
 
-    /// Notes which of the latest changes have reached all live peers.
+    /// Notes which of the latest changes have reached all members.
     pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Replication) {
         self.latest.follow(now, gossip);
     }
 
     /// The latest changes, and which members have them.
-    pub(crate) fn latest(&self, limit: usize, node: &Node, now: Moment) -> Writes {
-        self.latest.list(limit, node, self, now)
+    pub(crate) fn latest(&self, limit: usize, node: &Node) -> Writes {
+        self.latest.list(limit, node.gossip(), self)
     }
 
     /// Logs and publishes an event, also one from outside the node: of the network, the disk.
@@ -293,6 +293,16 @@ impl Observer {
             Gossip::Converged { digest, members, after } => Row::new(Level::Info, "converged")
                 .with("digest", digest.to_string())
                 .with("members", *members)
+                .with("ms", millis(after)),
+            Gossip::Partial { digest, members, missing } => Row::new(Level::Info, "sync.partial")
+                .with("members", *members)
+                .with("of", members + missing.len())
+                .with("missing", missing.iter().map(|id| self.name(id)).collect::<Vec<_>>().join(","))
+                .with("digest", digest.to_string()),
+            Gossip::Stuck { peer, they_lack, we_lack, after } => Row::new(Level::Warn, "sync.stuck")
+                .with("peer", self.name(peer))
+                .with("they_lack", *they_lack)
+                .with("we_lack", *we_lack)
                 .with("ms", millis(after)),
             Gossip::Diverged { digest } => {
                 Row::new(Level::Debug, "diverged").with("digest", digest.to_string())

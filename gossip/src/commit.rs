@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::queue::{Batch, Gathering, Queue, Received, Write};
 use crate::state::State;
 use crate::transfer::Rows;
-use crate::waits::{Goal, Waits};
+use crate::waits::Waits;
 use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, QUICK_LIVES_MAX,
@@ -125,11 +125,7 @@ impl Commits {
             if batch.cancelled.contains(&write.request) {
                 continue;
             }
-            let (request, goal) = (write.request, Goal::new(write.wait, cx.me().node, state.members()));
-            if let Some(written) = self.waits.open(&write, staged, goal, cx.me().node, cx.now()) {
-                cx.written(request, Ok(written));
-                answered += 1;
-            }
+            answered += usize::from(self.waits.open(cx, state.members(), &write, staged));
         }
         let is_worth_it = answered > 1 && batch.given + GATHER_WORTH <= cx.now();
         let writes = answered + self.queue.writes().len();
@@ -142,16 +138,17 @@ impl Commits {
             return;
         }
         let Some(holder) = state.peers().get(&peer) else { return };
-        for (request, written) in self.waits.learn(peer, holder.known(), cx.now()) {
-            cx.written(request, Ok(written));
-        }
+        self.waits.learn(cx, state.members(), peer, holder.known());
+    }
+
+    /// Answers the clients whose wait a change of the members has met, or has made impossible.
+    pub(crate) fn members_changed(&mut self, cx: &mut Context, state: &State) {
+        self.waits.members_changed(cx, state.members());
     }
 
     /// Answers the clients whose time is over.
-    pub(crate) fn expire_waits(&mut self, cx: &mut Context) {
-        for (request, written) in self.waits.expire(cx.now()) {
-            cx.written(request, Ok(written));
-        }
+    pub(crate) fn expire_waits(&mut self, cx: &mut Context, state: &State) {
+        self.waits.expire(cx, state.members());
     }
 }
 

@@ -1,7 +1,9 @@
 //! Configuration, identity and recovered state of a [`Gossip`](crate::Gossip).
 
+use chinwag_base::NodeId;
 use chinwag_base::limits::{CHUNK_BYTES_MAX, PUSH_PEERS_MAX};
-use chinwag_crdt::{Checkpoint, Row, Stock};
+use chinwag_crdt::{Checkpoint, Clock, Row, Stock};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Timings and limits. Members may use different values.
@@ -72,4 +74,6 @@ pub struct Recovered {
     pub checkpoint: Checkpoint<Stock>,
     /// All remaining log rows by position, ascending; damaged ones are [`Row::Lost`].
     pub rows: Vec<(u64, Row)>,
+    /// [`Gossip::acknowledged`](crate::Gossip::acknowledged), as last stored. It may be outdated or empty.
+    pub acknowledged: BTreeMap<NodeId, Clock>,
 }

@@ -37,14 +37,36 @@ pub enum Event {
         /// The reason.
         why: Abandoned,
     },
-    /// Every live member is known to hold our state. Reported once per change. Requires a connection to every live
+    /// All members are online and known to hold our state. Reported once per change. Requires a connection to every
     /// member, because unconnected ones send no summaries.
     Converged {
         /// The shared digest.
         digest: Digest,
         /// Number of members, including this node.
         members: usize,
-        /// How long they differed.
+        /// Time since the first write that some member lacked; without such a write, since a member's state became unknown.
+        after: Duration,
+    },
+    /// All online members hold our state, but some members are offline. Reported after a change of the state or the return of
+    /// a member, at most once a second.
+    Partial {
+        /// The shared digest.
+        digest: Digest,
+        /// Number of members that agree, including this node.
+        members: usize,
+        /// The offline members. With `members`, they are all members.
+        missing: Vec<NodeId>,
+    },
+    /// A difference with a connected peer has made no progress for
+    /// [`SYNC_STUCK_MS`](chinwag_base::limits::SYNC_STUCK_MS). Reported once until there is progress again.
+    Stuck {
+        /// The peer.
+        peer: NodeId,
+        /// Number of our writes that it isn't known to hold.
+        they_lack: u64,
+        /// Number of its writes that we lack.
+        we_lack: u64,
+        /// Time since the last progress.
         after: Duration,
     },
     /// Members no longer share one digest, after a write or after a member with another state appeared.

@@ -1,6 +1,7 @@
 //! The composition: inputs go to the parts, and [`Gossip::settle`] lets them continue afterwards.
 
-use crate::agreement::Agreement;
+use crate::acknowledged::Acknowledged;
+use crate::agreement::{Agreement, Convergence};
 use crate::anti_entropy::AntiEntropy;
 use crate::broadcast::{Broadcast, acknowledge};
 use crate::checkpoints::Checkpoints;
@@ -10,6 +11,7 @@ use crate::peer::Peer;
 use crate::pull::Fetched;
 use crate::queue::{Batch, Write};
 use crate::state::{Acceptance, State};
+use crate::stuck::Differences;
 use crate::trace::Traces;
 use crate::transfer::Coming;
 use crate::{
@@ -18,8 +20,9 @@ use crate::{
 };
 use chinwag_base::{Core, Digest, Lane, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Replica, Row, Signer};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
 ///
@@ -32,6 +35,7 @@ pub struct Gossip {
     broadcast: Broadcast,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
+    differences: Differences,
     traces: Traces,
     /// When this process started.
     began: Moment,
@@ -57,16 +61,18 @@ impl Gossip {
         }
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
+        let acknowledged = Acknowledged::new(recovered.acknowledged);
         Gossip {
             commits: Commits::new(&replica, now),
             checkpoints: Checkpoints::new(&replica, now),
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
-            agreement: Agreement::new(),
+            agreement: Agreement::new(acknowledged.is_empty(), now),
+            differences: Differences::new(now),
             traces: Traces::default(),
             began: now,
             compared: (replica.clock_digest(), replica.digest()),
-            state: State::new(replica),
+            state: State::new(replica, acknowledged),
             cx,
         }
     }
@@ -91,6 +97,9 @@ impl Core for Gossip {
         self.cx.pass_time(now);
         self.state.end_rests(self.cx.now());
         if let Input::Wall(wall) = input {
+            if !self.cx.has_wall() {
+                self.note_recovered_writes(wall);
+            }
             self.cx.read_wall(wall);
         }
         if self.cx.has_wall() {
@@ -120,6 +129,10 @@ impl Core for Gossip {
                 self.on_members(members, gone);
             }
             Input::MembersChanged { members, gone } => self.on_members(members, gone),
+            Input::MembersKnown(are_known) => {
+                state.members_mut().set_known(are_known);
+                self.commits.members_changed(cx, state);
+            }
             Input::Wall(_) => {}
             Input::Write { request, ops, wait, wait_until: until } => {
                 let write = Write { request, ops, wait, until, asked: cx.now() };
@@ -177,7 +190,8 @@ impl Gossip {
         let ours = (state.replica().clock_digest(), state.replica().digest());
         let has_changed = std::mem::replace(&mut self.compared, ours) != ours;
         if has_changed {
-            self.agreement.judge(state, state.peers().keys().copied());
+            let peers: Vec<NodeId> = state.peers().keys().copied().collect();
+            self.agreement.judge(state, peers);
             self.anti_entropy.state_changed(cx, state);
         }
         self.agreement.check(cx, state, has_changed);
@@ -191,7 +205,7 @@ impl Gossip {
             self.anti_entropy.learned(*peer);
             self.commits.learned(&mut self.cx, &self.state, *peer);
         }
-        self.agreement.judge(&self.state, news);
+        self.agreement.judge(&mut self.state, news);
     }
 
     /// Starts commits, as long as the disk is free. An empty one is finished at once.
@@ -240,10 +254,33 @@ impl Gossip {
         })
     }
 
-    /// The live peers from `first` on, in id order, each with whether it is known to hold a write.
+    /// The other members from `first` on, online or not, in id order, each with whether it is known to hold a write.
     pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {
-        let peers = self.state.peers().range(first..).filter(|(id, _)| self.state.is_alive(**id));
-        peers.map(move |(id, peer)| (*id, peer.covers(dot) || self.state.is_in_step(peer)))
+        self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
+    }
+
+    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection. In an overlay of one,
+    /// these are all writes.
+    pub fn writes_only_here(&self) -> u64 {
+        self.state.writes_only_here()
+    }
+
+    /// Whether a peer has acknowledged all our durable writes on its present connection. False if it isn't connected.
+    pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
+        self.state.peers().get(&peer).is_some_and(|peer| {
+            self.state.is_in_step(peer)
+                || peer.has_reported() && peer.known().contains_all(self.replica().clock())
+        })
+    }
+
+    /// Each other member's last acknowledged clock. The driver stores them now and then, for [`Recovered::acknowledged`].
+    pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
+        self.state.acknowledged_clocks().collect()
+    }
+
+    /// The connected peers whose difference is stuck ([`Event::Stuck`]), each with the time since the last progress.
+    pub fn stuck(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
+        self.differences.stuck(&self.state)
     }
 
     /// How a connected peer differs from this node; `None` if it isn't connected, because nothing is known about it.
@@ -266,9 +303,14 @@ impl Gossip {
         self.commits.open_waits()
     }
 
-    /// Whether every live member is known to hold our state. False if no other member is alive.
+    /// Which members are known to hold our state now.
+    pub fn convergence(&self) -> Convergence {
+        self.agreement.convergence(&self.state)
+    }
+
+    /// Whether all members, online or not, are known to hold our state.
     pub fn is_converged(&self) -> bool {
-        self.agreement.is_reached()
+        self.convergence() == Convergence::All
     }
 
     /// Whether no checkpoint is requested or in progress.
@@ -302,7 +344,7 @@ impl Gossip {
 impl Gossip {
     fn on_tick(&mut self) {
         let Gossip { cx, state, commits, .. } = self;
-        commits.expire_waits(cx);
+        commits.expire_waits(cx, state);
         for peer in self.broadcast.overdue(cx.now()) {
             self.anti_entropy.graft(cx, state, peer, commits.pending());
         }
@@ -311,8 +353,9 @@ impl Gossip {
         }
         // Once per round.
         state.cut_log(cx.config().log_bytes_max);
-        if self.agreement.is_reached() && state.replica().session().is_none() {
-            // Every member has applied whatever our cells contain.
+        self.differences.check(cx, state, self.anti_entropy.coming().map(|coming| coming.cells));
+        if self.agreement.online_peers_agree() && state.replica().session().is_none() {
+            // Every online member has applied whatever our cells contain.
             state.replica_mut().settle_cells();
         }
         if commits.may_delete(cx) {
@@ -324,6 +367,15 @@ impl Gossip {
         members.into_iter().for_each(|member| self.state.set_member(member));
         gone.into_iter().for_each(|node| self.state.remove_member(node));
         self.anti_entropy.members_changed();
+        self.commits.members_changed(&mut self.cx, &self.state);
+    }
+
+    /// Starts the time until convergence at the oldest write from before this process that a member still lacks.
+    fn note_recovered_writes(&mut self, wall: WallTime) {
+        if let Some(entry) = self.state.oldest_unacknowledged() {
+            let age = Duration::from_millis(wall.unix_ms().saturating_sub(entry.hlc.millis()));
+            self.agreement.note_write(age, self.cx.now());
+        }
     }
 
     fn on_message(&mut self, from: NodeId, message: Message) {
@@ -500,6 +552,12 @@ impl Gossip {
     fn applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
+        // The writer's clock may be behind, but the write is newer than our last complete exchange with it. Whole cells also
+        // contain old writes, so their age says nothing.
+        let now = self.cx.now();
+        let met = change.dot.and_then(|dot| self.anti_entropy.met(dot.replica.node));
+        let age = Duration::from_millis(if matches!(path, Path::Joined { .. }) { 0 } else { age_ms });
+        self.agreement.note_write(met.map_or(age, |met| age.min(now.since(met))), now);
         self.traces.applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });
     }

@@ -31,8 +31,8 @@ pub enum Input {
         /// The role in its grant. Used until membership reports the peer as a member.
         role: Role,
     },
-    /// The last connection to a peer closed. Its known clock is dropped, because it may return as another process with
-    /// another disk.
+    /// The last connection to a peer closed. Its clock no longer counts for waits, because it may return as another
+    /// process with another disk.
     PeerDown {
         /// The peer.
         peer: NodeId,
@@ -49,6 +49,9 @@ pub enum Input {
         /// Nodes that are no longer members.
         gone: Vec<NodeId>,
     },
+    /// Whether the members given so far are all members of the overlay; true until this input says otherwise. While it is
+    /// false, as on a newcomer, no wait for other members is met and no convergence is reported.
+    MembersKnown(bool),
     /// A wall-clock reading. The driver repeats it regularly, for example every second; in between, the monotonic clock
     /// extrapolates.
     Wall(WallTime),
@@ -60,7 +63,8 @@ pub enum Input {
         ops: Vec<Op>,
         /// The members that must hold it durably before the reply.
         wait: Wait,
-        /// Latest time of the reply. `None` waits until the condition holds or the request is cancelled.
+        /// The client's timeout: the wait lasts until then even for offline members. With `None`, it ends as soon as the
+        /// online members can't meet it, and after [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
         wait_until: Option<Moment>,
     },
     /// A client asks where the last write to a key went. Answered by [`Reply::Traced`].
@@ -130,10 +134,12 @@ pub enum Wait {
     Local,
     /// This number of members.
     Count(usize),
-    /// More than half of all members, including those that are down, but not those that left.
+    /// More than half of all members, online or not.
     Majority,
-    /// Every member that was considered alive when the write became durable here.
+    /// All members, online or not.
     All,
+    /// Every member that was online when the write became durable here.
+    Online,
 }
 
 /// An output.
@@ -200,10 +206,12 @@ pub struct Written {
     pub holders: usize,
     /// Number of members requested.
     pub needed: usize,
-    /// Number of members that could hold it: all that haven't left, or with [`Wait::All`] those that were alive.
+    /// Number of all members, online or not.
     pub of: usize,
     /// Whether enough members confirmed it. If not, the write still stands and keeps spreading.
     pub met: bool,
+    /// If the wait was not met, the members that haven't confirmed the write, in id order.
+    pub lacking: Vec<NodeId>,
     /// Time since the request.
     pub after: Duration,
 }

@@ -24,8 +24,9 @@
 //!   when it is durable there. If not all members are one hop away, or there are many, it travels along a
 //!   self-repairing tree (`broadcast`).
 //! - **Summaries.** When a node's state has settled, it sends its peers the digests of its clock and its state. From
-//!   these each node knows which peers hold the same state ([`Event::Converged`]). A peer whose clock differs for
-//!   longer than entries need to arrive gets an additional exchange.
+//!   these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all that are
+//!   online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive gets an additional
+//!   exchange. A difference that makes no progress is reported ([`Event::Stuck`]).
 //! - **The ladder.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange
 //!   and climb only as far as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges.
 //!   *Rung 2*: each side sends the changes of its clock since its last report, and fetches exactly the missing entries
@@ -56,11 +57,15 @@
 //! covers writes that this node never made is refused, and a peer that doesn't deliver what it claims to hold is left
 //! alone for a while. If a clock exceeds the limits, its excess is processed after the accepted part has been fetched.
 //!
+//! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this machine alone
+//! ([`Gossip::writes_only_here`]).
+//!
 //! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the signatures before
 //! a message arrives here. Every receiver checks the role of the *author*: writes of a reader are refused, whichever peer
 //! sends them, and are never requested. Roles are known for members only. Entries of other authors, which are mostly former
 //! members, are accepted from peers that may write themselves.
 
+mod acknowledged;
 mod agreement;
 mod anti_entropy;
 mod broadcast;
@@ -85,6 +90,7 @@ mod queue;
 mod spans;
 mod state;
 mod store;
+mod stuck;
 mod summaries;
 mod tell;
 mod trace;
@@ -92,6 +98,7 @@ mod transfer;
 mod versions;
 mod waits;
 
+pub use agreement::Convergence;
 pub use config::{Config, Recovered};
 pub use diff::Diff;
 pub use event::{Abandoned, Event, Path, Refusal};

@@ -8,11 +8,13 @@ use std::time::Duration;
 /// Minimum time between two reports about the same writer's wrong clock.
 const CLOCK_AHEAD_SPACING: Duration = Duration::from_secs(10);
 
-/// All members that haven't left.
+/// All members, online or not.
 #[derive(Debug)]
 pub(crate) struct Members {
     me: NodeId,
     all: BTreeMap<NodeId, Member>,
+    /// Whether `all` is the overlay's member list, and not just the first records that a newcomer has received.
+    are_known: bool,
     /// Number of other live members.
     alive_others: usize,
     /// When each writer's clock was last reported as wrong.
@@ -21,7 +23,13 @@ pub(crate) struct Members {
 
 impl Members {
     pub(crate) fn new(me: NodeId) -> Self {
-        Members { me, all: BTreeMap::new(), alive_others: 0, clock_reported: BTreeMap::new() }
+        Members {
+            me,
+            all: BTreeMap::new(),
+            are_known: true,
+            alive_others: 0,
+            clock_reported: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn insert(&mut self, member: Member) {
@@ -50,6 +58,34 @@ impl Members {
 
     pub(crate) fn others(&self) -> impl Iterator<Item = &Member> {
         self.iter().filter(|member| member.node != self.me)
+    }
+
+    /// The ids of the other members from `first` on, in order.
+    pub(crate) fn others_from(&self, first: NodeId) -> impl Iterator<Item = NodeId> {
+        self.all.range(first..).map(|(id, _)| *id).filter(|id| *id != self.me)
+    }
+
+    /// Number of members, including this node.
+    pub(crate) fn count(&self) -> usize {
+        self.all.len() + usize::from(!self.all.contains_key(&self.me))
+    }
+
+    /// The other members that are online, in id order.
+    pub(crate) fn online(&self) -> impl Iterator<Item = NodeId> {
+        self.others().filter(|member| member.alive).map(|member| member.node)
+    }
+
+    /// The members that are down or stopped, in id order.
+    pub(crate) fn offline(&self) -> impl Iterator<Item = NodeId> {
+        self.others().filter(|member| !member.alive).map(|member| member.node)
+    }
+
+    pub(crate) fn are_known(&self) -> bool {
+        self.are_known
+    }
+
+    pub(crate) fn set_known(&mut self, are_known: bool) {
+        self.are_known = are_known;
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {

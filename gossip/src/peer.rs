@@ -21,6 +21,10 @@ pub(crate) struct Peer {
     known: Clock,
     /// Our commit at which it was known to hold our whole state.
     whole_at: Option<u64>,
+    /// Our clock when it last held exactly our state. `known` may lack parts of it, if its summary arrived before the entries.
+    in_step_at: Clock,
+    /// Whether its state differed from ours when the clocks were last equal.
+    has_other_state: bool,
     /// The digest of its last complete report, which its next changes refer to.
     reported: Option<Digest>,
     /// Whether a part of its clock exceeded the limits since then.
@@ -103,6 +107,19 @@ impl Peer {
         self.reported.is_some()
     }
 
+    /// Whether its whole clock is known from this connection, by a report or by a comparison of digests.
+    pub(crate) fn is_clock_known(&self) -> bool {
+        self.reported.is_some() || self.whole_at.is_some() || !self.in_step_at.is_empty()
+    }
+
+    pub(crate) fn in_step_at(&self) -> &Clock {
+        &self.in_step_at
+    }
+
+    pub(crate) fn has_other_state(&self) -> bool {
+        self.has_other_state
+    }
+
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut
     }
@@ -159,6 +176,12 @@ impl Peer {
     /// Drops its clock, because it was false.
     pub(crate) fn forget_clock(&mut self) {
         (self.known, self.whole_at, self.reported) = (Clock::default(), None, None);
+        self.in_step_at = Clock::default();
+    }
+
+    /// It holds exactly our state, which has this clock.
+    pub(crate) fn note_in_step(&mut self, ours: &Clock) {
+        (self.in_step_at, self.has_other_state) = (ours.clone(), false);
     }
 
     /// The number of our writes that it isn't known to hold, if it wasn't reported as behind before.
@@ -203,6 +226,7 @@ impl Peer {
             return Comparison::OtherClock;
         }
         self.behind_told = false;
+        self.has_other_state = theirs.state != ours.state;
         if theirs.state == ours.state {
             self.differs_since = None;
             return Comparison::Same;

@@ -2,6 +2,7 @@
 //! parts that may change it take it as `&mut State`.
 
 use crate::Spans;
+use crate::acknowledged::Acknowledged;
 use crate::members::Members;
 use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
@@ -18,6 +19,7 @@ pub(crate) struct State {
     versions: Versions,
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
+    acknowledged: Acknowledged,
     /// Peers that aren't asked for anything until then, because they didn't deliver.
     rests: BTreeMap<NodeId, Moment>,
     /// Nodes of which something new is known since the last [`State::take_news`].
@@ -27,10 +29,10 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(replica: Replica) -> Self {
+    pub(crate) fn new(replica: Replica, acknowledged: Acknowledged) -> Self {
         let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
         let (peers, rests, news) = Default::default();
-        State { replica, versions, members, peers, rests, news, claimed: 0 }
+        State { replica, versions, members, peers, acknowledged, rests, news, claimed: 0 }
     }
 
     /// Nodes that are known to hold more than before, or whose connection, membership or summary has changed.
@@ -163,6 +165,7 @@ impl State {
     pub(crate) fn remove_member(&mut self, node: NodeId) {
         self.news.insert(node);
         self.members.remove(node);
+        self.acknowledged.remove(node);
         self.replica.set_present(node, None);
     }
 
@@ -214,7 +217,11 @@ impl State {
     pub(crate) fn disconnect(&mut self, id: NodeId) -> bool {
         self.rests.remove(&id);
         self.news.insert(id);
-        self.peers.remove(&id).is_some()
+        let Some(peer) = self.peers.remove(&id) else { return false };
+        if self.members.get(id).is_some() {
+            self.acknowledged.keep(id, &peer, self.replica.clock());
+        }
+        true
     }
 
     pub(crate) fn live_peers(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
@@ -280,6 +287,15 @@ impl State {
     /// Whether a peer is alive and holds exactly our state.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
         self.is_alive(id) && self.peers.get(&id).is_some_and(|peer| self.is_in_step(peer))
+    }
+
+    /// Records our clock as a peer's, if it holds exactly our state.
+    pub(crate) fn note_if_in_step(&mut self, id: NodeId) {
+        if self.peers.get(&id).is_some_and(|peer| self.is_in_step(peer))
+            && let Some(peer) = self.peers.get_mut(&id)
+        {
+            peer.note_in_step(self.replica.clock());
+        }
     }
 
     /// A peer covers `clock`, as acknowledged or promised.
@@ -369,6 +385,36 @@ impl State {
     }
 }
 
+/// The writes that members hold, whether they are connected or not.
+impl State {
+    /// Whether a member has made or acknowledged a write.
+    pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
+        dot.replica.node == member || self.acknowledged.covers(member, self.peers.get(&member), dot)
+    }
+
+    /// The last acknowledged clock of each other member.
+    pub(crate) fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
+        let clock = |id| (id, self.acknowledged.clock(id, self.peers.get(&id), self.replica.clock()));
+        self.members.others().map(move |member| clock(member.node))
+    }
+
+    /// Number of writes that no other member has made or acknowledged.
+    pub(crate) fn writes_only_here(&self) -> u64 {
+        let mut elsewhere = Clock::new();
+        self.acknowledged_clocks().for_each(|(_, clock)| elsewhere.merge(&clock));
+        let is_other_member = |node| node != self.replica.me().node && self.members.get(node).is_some();
+        let unacknowledged = self.replica.clock().minus(&elsewhere);
+        let only_here = unacknowledged.filter(|(writer, _)| !is_other_member(writer.node));
+        only_here.fold(0, |sum: u64, (_, range)| sum.saturating_add(range.end() - range.start() + 1))
+    }
+
+    /// The oldest entry in the log that a member lacked at the end of its last connection.
+    pub(crate) fn oldest_unacknowledged(&self) -> Option<&Arc<Entry>> {
+        let (_, dot) = self.replica.logged_after(0).find(|(_, dot)| self.acknowledged.any_lacks(*dot))?;
+        self.replica.entry(dot)
+    }
+}
+
 /// Retention of the log and of reset markers.
 impl State {
     /// Drops log entries that every member covers, and the oldest ones beyond the size limit.
@@ -379,9 +425,12 @@ impl State {
         self.drop_floors();
     }
 
-    /// The log position up to which every member that hasn't left is known to cover our log. For an unconnected member
-    /// nothing is known.
+    /// The log position up to which every member is known to cover our log. Nothing is assumed of an unconnected
+    /// member, so the log is kept for its return.
     fn covered_by_all(&mut self) -> u64 {
+        if !self.members.are_known() {
+            return 0;
+        }
         let State { replica, versions, members, peers, .. } = self;
         let covered = members.others().map(|member| {
             peers.get_mut(&member.node).map_or(0, |peer| peer.covers_log(replica, versions.now()))

@@ -5,8 +5,8 @@
 //! replays the rows after it.
 
 use crate::Recovered;
-use chinwag_base::Key;
-use chinwag_crdt::{Checkpoint, Part, Row, Stock};
+use chinwag_base::{Key, NodeId};
+use chinwag_crdt::{Checkpoint, Clock, Part, Row, Stock};
 use std::collections::BTreeMap;
 
 /// A store in memory, for tests and simulations, and the reference for stores on disk.
@@ -15,6 +15,7 @@ pub struct MemoryStore {
     rows: BTreeMap<u64, Row>,
     checkpoint: Checkpoint,
     pub(crate) cells: BTreeMap<Key, Vec<Part>>,
+    acknowledged: BTreeMap<NodeId, Clock>,
 }
 
 impl MemoryStore {
@@ -36,6 +37,11 @@ impl MemoryStore {
         self.checkpoint = checkpoint;
     }
 
+    /// Replaces the members' last acknowledged clocks.
+    pub fn store_acknowledged(&mut self, clocks: BTreeMap<NodeId, Clock>) {
+        self.acknowledged = clocks;
+    }
+
     /// The content, for recovery.
     pub fn read(&self) -> Recovered {
         let mut cells = Stock::default();
@@ -45,6 +51,7 @@ impl MemoryStore {
         Recovered {
             checkpoint: self.checkpoint.clone().with(cells),
             rows: self.rows.iter().map(|(position, row)| (*position, row.clone())).collect(),
+            acknowledged: self.acknowledged.clone(),
         }
     }
 

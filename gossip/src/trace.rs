@@ -40,6 +40,11 @@ pub enum Footprint {
     Silent,
     /// Alive but not connected to this node, so it wasn't asked.
     Unconnected,
+    /// Down or stopped, so it wasn't asked.
+    Offline {
+        /// Whether it made or acknowledged the write before.
+        holds: bool,
+    },
 }
 
 /// The path of the last write to a key.
@@ -153,11 +158,13 @@ impl Traces {
         let Some((hlc, dot, key)) = self.last(key).map(|(hlc, dot, key)| (hlc, dot, key.clone())) else {
             return cx.reply(request, Reply::Traced(Err(TraceError::Unknown)));
         };
-        let alive = state.members().others().filter(|member| member.alive);
-        let mut members: BTreeMap<NodeId, Footprint> =
-            alive.map(|member| (member.node, Footprint::Unconnected)).collect();
+        let unconnected = state.members().online().map(|id| (id, Footprint::Unconnected));
+        let offline =
+            state.members().offline().map(|id| (id, Footprint::Offline { holds: state.holds(id, dot) }));
+        let mut members: BTreeMap<NodeId, Footprint> = unconnected.chain(offline).collect();
         self.number = self.number.wrapping_add(1);
-        for peer in state.peers().keys() {
+        let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.alive);
+        for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
             members.insert(*peer, Footprint::Silent);
             cx.send(*peer, Message::Trace { number: self.number, dot });
         }

@@ -1,12 +1,18 @@
 //! Clients that wait until other members hold their write durably.
+//!
+//! A wait counts the members at the time of its answer, online or not. It ends when it is met, or at the client's timeout. Without
+//! a timeout it also ends when the online members can't meet it, as soon as they have confirmed the write: then the answer names
+//! exactly the offline members.
 
+use crate::context::Context;
 use crate::members::Members;
 use crate::queue::{StagedWrite, Write};
 use crate::{RequestId, Wait, Written};
-use chinwag_base::limits::WAITS_MAX;
+use chinwag_base::limits::{WAIT_DEFAULT_MS, WAIT_UNREACHABLE_MS, WAITS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Clock, Dot, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// All open waits, and their deadlines in order.
 #[derive(Debug, Default)]
@@ -20,40 +26,18 @@ pub(crate) struct Waits {
 struct OpenWait {
     token: Vec<Dot>,
     outcomes: Vec<Outcome>,
-    goal: Goal,
-    holders: BTreeSet<NodeId>,
+    wait: Wait,
+    /// The other members that have confirmed the write.
+    confirmed: BTreeSet<NodeId>,
+    /// The online members that haven't.
+    expected: BTreeSet<NodeId>,
+    /// For [`Wait::Online`]: the members that were online at the start and haven't confirmed. `None` before the member list is known.
+    required: Option<BTreeSet<NodeId>>,
+    /// Whether the client gave no timeout and the online members can't meet the wait.
+    ends_early: bool,
+    has_timeout: bool,
     asked: Moment,
-    until: Option<Moment>,
-}
-
-/// The condition of a wait, given the membership when the write became durable here.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Goal {
-    pub(crate) needed: usize,
-    pub(crate) of: usize,
-    /// With [`Wait::All`], the members whose confirmation counts. Otherwise any member's does.
-    pub(crate) targets: Option<BTreeSet<NodeId>>,
-}
-
-impl Goal {
-    pub(crate) fn new(wait: Wait, me: NodeId, members: &Members) -> Self {
-        let of = members.others().count() + 1;
-        let any = |needed| Goal { needed, of, targets: None };
-        match wait {
-            Wait::Local => any(1),
-            Wait::Count(n) => any(n),
-            Wait::Majority => any(of / 2 + 1),
-            Wait::All => {
-                let alive = members.others().filter(|member| member.alive).map(|member| member.node);
-                let targets: BTreeSet<NodeId> = alive.chain([me]).collect();
-                Goal { needed: targets.len(), of: targets.len(), targets: Some(targets) }
-            }
-        }
-    }
-
-    fn counts(&self, node: NodeId) -> bool {
-        self.targets.as_ref().is_none_or(|targets| targets.contains(&node))
-    }
+    until: Moment,
 }
 
 impl Waits {
@@ -72,53 +56,57 @@ impl Waits {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// Opens a wait for a write that is durable here (at `me`). Returns the answer if the condition already holds.
+    /// Opens a wait for a write that is durable here. Returns whether the client was answered at once.
     pub(crate) fn open(
         &mut self,
+        cx: &mut Context,
+        members: &Members,
         write: &Write,
-        (token, outcomes): StagedWrite,
-        goal: Goal,
-        me: NodeId,
-        now: Moment,
-    ) -> Option<Written> {
-        let (request, until) = (write.request, write.until);
-        let holders = BTreeSet::from([me]);
-        let wait = OpenWait { token, outcomes, goal, holders, asked: write.asked, until };
-        if wait.is_met() || until.is_some_and(|until| until <= now) {
-            return Some(wait.close(now));
-        }
-        if let Some(until) = until {
-            self.deadlines.insert((until, request));
-        }
-        self.open.insert(request, wait);
-        None
+        staged: StagedWrite,
+    ) -> bool {
+        let (token, outcomes) = staged;
+        let wait = OpenWait {
+            token,
+            outcomes,
+            wait: write.wait,
+            confirmed: BTreeSet::new(),
+            expected: BTreeSet::new(),
+            required: None,
+            ends_early: false,
+            has_timeout: write.until.is_some(),
+            asked: write.asked,
+            until: write.until.unwrap_or(write.asked + Duration::from_millis(WAIT_DEFAULT_MS)),
+        };
+        self.answer_or_keep(cx, members, write.request, wait)
     }
 
-    /// `node` is known to hold `known` durably. Returns the waits that this completes.
-    pub(crate) fn learn(&mut self, node: NodeId, known: &Clock, now: Moment) -> Vec<(RequestId, Written)> {
-        let mut met = Vec::new();
-        for (request, wait) in &mut self.open {
-            if !wait.goal.counts(node) || wait.holders.contains(&node) || !wait.is_covered_by(known) {
-                continue;
-            }
-            wait.holders.insert(node);
-            if wait.is_met() {
-                met.push(*request);
-            }
-        }
-        met.into_iter().filter_map(|request| Some((request, self.take(request)?.close(now)))).collect()
-    }
-
-    /// Removes and returns the waits that have timed out.
-    pub(crate) fn expire(&mut self, now: Moment) -> Vec<(RequestId, Written)> {
+    /// A member is known to hold `known` durably. Answers the waits that this ends.
+    pub(crate) fn learn(&mut self, cx: &mut Context, members: &Members, member: NodeId, known: &Clock) {
         let mut over = Vec::new();
+        for (request, wait) in &mut self.open {
+            if wait.confirm(member, known) && wait.is_over(members, cx.now()) {
+                over.push(*request);
+            }
+        }
+        over.into_iter().for_each(|request| self.answer(cx, members, request));
+    }
+
+    /// The members or their states have changed. Answers the waits that this ends.
+    pub(crate) fn members_changed(&mut self, cx: &mut Context, members: &Members) {
+        self.deadlines.clear();
+        for (request, wait) in std::mem::take(&mut self.open) {
+            self.answer_or_keep(cx, members, request, wait);
+        }
+    }
+
+    /// Answers the waits that have timed out.
+    pub(crate) fn expire(&mut self, cx: &mut Context, members: &Members) {
         while let Some((at, request)) = self.deadlines.first().copied()
-            && at <= now
+            && at <= cx.now()
         {
             self.deadlines.pop_first();
-            over.extend(self.take(request).map(|wait| (request, wait.close(now))));
+            self.answer(cx, members, request);
         }
-        over
     }
 
     /// Removes the wait of a disconnected client.
@@ -126,18 +114,72 @@ impl Waits {
         self.take(request).is_some()
     }
 
+    /// Returns whether the client was answered.
+    fn answer_or_keep(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        request: RequestId,
+        mut wait: OpenWait,
+    ) -> bool {
+        wait.recount(members, cx.now());
+        let is_over = wait.is_over(members, cx.now());
+        if is_over {
+            cx.written(request, Ok(wait.close(members, cx.now())));
+        } else {
+            self.deadlines.insert((wait.until, request));
+            self.open.insert(request, wait);
+        }
+        is_over
+    }
+
+    fn answer(&mut self, cx: &mut Context, members: &Members, request: RequestId) {
+        if let Some(wait) = self.take(request) {
+            cx.written(request, Ok(wait.close(members, cx.now())));
+        }
+    }
+
     fn take(&mut self, request: RequestId) -> Option<OpenWait> {
         let wait = self.open.remove(&request)?;
-        if let Some(until) = wait.until {
-            self.deadlines.remove(&(until, request));
-        }
+        self.deadlines.remove(&(wait.until, request));
         Some(wait)
     }
 }
 
 impl OpenWait {
-    fn is_met(&self) -> bool {
-        self.holders.len() >= self.goal.needed
+    /// Applies the present member list.
+    fn recount(&mut self, members: &Members, now: Moment) {
+        if self.wait == Wait::Local {
+            return;
+        }
+        self.confirmed.retain(|id| members.get(*id).is_some());
+        if !members.are_known() {
+            return;
+        }
+        self.expected = members.online().filter(|id| !self.confirmed.contains(id)).collect();
+        let is_reachable = if self.wait == Wait::Online {
+            let required = self.required.get_or_insert_with(|| self.expected.clone());
+            required.retain(|id| members.get(*id).is_some());
+            required.is_subset(&self.expected)
+        } else {
+            self.holders() + self.expected.len() >= self.needed(members)
+        };
+        self.ends_early = !is_reachable && !self.has_timeout;
+        if self.ends_early {
+            self.until = self.until.min(now + Duration::from_millis(WAIT_UNREACHABLE_MS));
+        }
+    }
+
+    /// Counts a member as a holder if `known` covers the write. Returns whether that is new.
+    fn confirm(&mut self, member: NodeId, known: &Clock) -> bool {
+        if self.confirmed.contains(&member) || !self.is_covered_by(known) {
+            return false;
+        }
+        self.expected.remove(&member);
+        if let Some(required) = &mut self.required {
+            required.remove(&member);
+        }
+        self.confirmed.insert(member)
     }
 
     fn is_covered_by(&self, known: &Clock) -> bool {
@@ -146,52 +188,40 @@ impl OpenWait {
         by_base || self.token.iter().all(|dot| known.covers(*dot))
     }
 
-    fn close(self, now: Moment) -> Written {
-        let met = self.is_met();
+    fn holders(&self) -> usize {
+        self.confirmed.len() + 1
+    }
+
+    fn needed(&self, members: &Members) -> usize {
+        match self.wait {
+            Wait::Local => 1,
+            Wait::Count(n) => n,
+            Wait::Majority => members.count() / 2 + 1,
+            Wait::All => members.count(),
+            Wait::Online => self.holders() + self.required.as_ref().map_or(0, BTreeSet::len),
+        }
+    }
+
+    fn is_met(&self, members: &Members) -> bool {
+        self.wait == Wait::Local || members.are_known() && self.holders() >= self.needed(members)
+    }
+
+    fn is_over(&self, members: &Members, now: Moment) -> bool {
+        self.is_met(members) || self.until <= now || self.ends_early && self.expected.is_empty()
+    }
+
+    fn close(self, members: &Members, now: Moment) -> Written {
+        let met = self.is_met(members);
+        let lacking = members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id));
         Written {
+            holders: self.holders(),
+            needed: self.needed(members),
+            of: members.count(),
+            met,
+            lacking: if met { Vec::new() } else { lacking.collect() },
+            after: now.since(self.asked),
             token: self.token,
             outcomes: self.outcomes,
-            holders: self.holders.len(),
-            needed: self.goal.needed,
-            of: self.goal.of,
-            met,
-            after: now.since(self.asked),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Member;
-    use chinwag_base::{Generation, Role};
-
-    fn node(n: u8) -> NodeId {
-        NodeId::from_bytes([n; 32])
-    }
-
-    #[test]
-    fn a_majority_includes_down_members_and_all_does_not() {
-        let mut members = Members::new(node(1));
-        for (n, alive) in [(1, true), (2, true), (3, false), (4, false)] {
-            members.insert(Member {
-                stopped: false,
-                node: node(n),
-                alive,
-                generation: Generation::new(1),
-                role: Role::Member,
-            });
-        }
-        let goal = |wait| {
-            let goal = Goal::new(wait, node(1), &members);
-            (goal.needed, goal.of)
-        };
-        assert_eq!(goal(Wait::Local), (1, 4));
-        assert_eq!(goal(Wait::Count(2)), (2, 4));
-        assert_eq!(goal(Wait::Majority), (3, 4));
-        assert_eq!(goal(Wait::All), (2, 2));
-        // Alone, before any view is known, this node is a majority of one.
-        let alone = Goal::new(Wait::Majority, node(1), &Members::new(node(1)));
-        assert_eq!((alone.needed, alone.of), (1, 1));
     }
 }

@@ -466,7 +466,7 @@ fn excess_waiting_reads_are_refused() {
 }
 
 #[test]
-fn after_a_start_all_includes_the_address_book() {
+fn after_a_start_stored_members_count_as_online_until_they_could_have_answered() {
     let (mut world, a, b) = pair();
     let record = world.node(a).membership().record().clone();
     let members = vec![chinwag_membership::StoredMember { record, offline_for: Duration::ZERO }];
@@ -474,14 +474,14 @@ fn after_a_start_all_includes_the_address_book() {
     world.hosts.stop(world.hosts.host_of(&a).unwrap());
     world.links.clear();
     world.join_as(2, Role::Member, Recovered { members, ..Recovered::default() });
-    world.write(b, 1, set("k", "v"), Wait::All);
+    world.write(b, 1, set("k", "v"), Wait::Online);
     world.run(Duration::from_secs(5));
     assert!(world.replies.is_empty(), "the other one may be on its way");
     world.run(Duration::from_secs(30));
-    world.write(b, 2, set("k", "w"), Wait::All);
+    world.write(b, 2, set("k", "w"), Wait::Online);
     world.run(Duration::from_secs(1));
     assert!(
-        matches!(&world.replies[&(b, RequestId(2))], Reply::Gossip(Written(Ok(w))) if w.met && w.of == 1)
+        matches!(&world.replies[&(b, RequestId(2))], Reply::Gossip(Written(Ok(w))) if w.met && w.of == 2)
     );
 }
 

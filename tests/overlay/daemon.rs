@@ -176,11 +176,11 @@ impl Daemon {
         self.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await
     }
 
-    /// Writes, and waits until all members have stored the write.
+    /// Writes, and waits until all online members have stored the write.
     pub(crate) async fn write_everywhere(&self, ops: Vec<WriteOp>) -> WriteReply {
         let timeout_ms = Some(PATIENCE.as_millis() as u64);
         let ops = ops.into_iter().map(Into::into).collect();
-        let reply = self.client.write(&WriteRequest { ops, wait: Some(Wait::All), timeout_ms }).await;
+        let reply = self.client.write(&WriteRequest { ops, wait: Some(Wait::Online), timeout_ms }).await;
         let reply = reply.unwrap_or_else(|e| panic!("{} refuses to write: {e}", self.name));
         assert!(reply.met, "{reply:?}");
         reply

@@ -48,9 +48,9 @@ async fn a_lab_that_is_cut_in_two_sees_the_other_half_down_and_heals() {
         let [one, two] = side else { unreachable!() };
         assert_eq!(one.sees(&two.name).await.unwrap().state, MemberState::Alive);
     }
-    eventually("the write is on all members that run", async || {
+    eventually("the write is on this half only", async || {
         let writes = left[1].client.writes(1).await.unwrap().writes;
-        let is_done = matches!(&writes[..], [w] if w.after_ms.is_some() && (w.on, w.of) == (2, 4));
+        let is_done = matches!(&writes[..], [w] if w.after_ms.is_none() && (w.on, w.of) == (2, 4));
         so(is_done, || format!("{writes:?}"))
     })
     .await;

@@ -100,11 +100,11 @@ async fn a_write_waits_for_as_many_members_as_it_is_told() {
     drop(gamma);
     let told = ground.type_in("-n alpha set k w --wait 3 --timeout 300ms").await.exits(1);
     assert!(told.out.starts_with("k = \"w\" · on 2 of 3 members"), "{told:?}");
-    told.says("the write is safe on this machine, but 3 members did not confirm it in time")
-        .says("2 of 3 hold it after")
+    told.says("saved here, but on 2 of 3 members (gamma ")
+        .says("--wait 3 is not met")
         .says("try: chinwag -n alpha members");
 
-    // All that are alive, or a majority of all.
+    // Two of three are a majority.
     let write =
         |wait, ms| WriteRequest { ops: vec![set("k", "x").into()], wait: Some(wait), timeout_ms: Some(ms) };
     let reply = beta.client.write(&write(Wait::Majority, 30_000)).await.unwrap();

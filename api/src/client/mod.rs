@@ -168,7 +168,8 @@ impl Client {
     /// # Errors
     /// The daemon's, and then nothing is written; or why it could not be asked, and then it may be.
     pub async fn write(&self, request: &WriteRequest) -> Result<WriteReply, Failure> {
-        self.post(paths::WRITE, request, self.patience(request.timeout_ms)).await
+        let wait_ms = request.timeout_ms.or(request.wait.map(|_| chinwag_base::limits::WAIT_DEFAULT_MS));
+        self.post(paths::WRITE, request, self.patience(wait_ms)).await
     }
 
     /// Makes an overlay.

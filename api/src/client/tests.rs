@@ -49,8 +49,15 @@ async fn a_read_asks_for_the_escaped_key() {
 async fn a_write_is_posted_as_the_contract_says() {
     let (_dir, socket) = socket();
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
-    let reply =
-        WriteReply { token: Token("t".into()), holders: 3, of: 3, met: true, after_ms: 94.0, results };
+    let reply = WriteReply {
+        token: Token("t".into()),
+        holders: 3,
+        of: 3,
+        met: true,
+        lacking: Vec::new(),
+        after_ms: 94.0,
+        results,
+    };
     let said = reply.clone();
     let fake = Fake::listen(&socket, move |_| Says::yes(&said));
     let ops = vec![WriteOp::Incr { key: "n".into(), by: 2 }.into()];

@@ -59,7 +59,8 @@ impl BatchArgs {
             let summary = format!("{} · {}", text::count(ops.len() as u64, "operation"), write::held(&reply));
             context.out.line(&summary)?;
         }
-        self.wait.judge(&client, &reply, ops.last()).await
+        self.wait.judged(&reply)?;
+        Ok(Exit::Yes)
     }
 
     /// The operations, and the number of each one's line.

@@ -129,7 +129,7 @@ impl JoinArgs {
         };
         // The join has succeeded, whatever happens to this request.
         if let Ok(after) = client.status().await {
-            (reply.members, reply.keys) = (after.members.alive, after.keys);
+            (reply.members, reply.keys) = (after.in_step.of, after.keys);
             // An evicted node has joined anew, with another key.
             was_member &= after.id == status.id;
         }
@@ -161,7 +161,7 @@ async fn join_and_catch_up(
     let mut came = Instant::now();
     loop {
         let status = client.status().await?;
-        if status.in_step.peers > 0 {
+        if status.in_step.members > 1 {
             return Ok((reply, true));
         }
         if arriving.look(context, &status) {

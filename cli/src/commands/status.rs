@@ -1,6 +1,6 @@
 use super::Context;
 use crate::{End, output::Tone, text};
-use chinwag_api::{Exit, Status};
+use chinwag_api::{Exit, InStep, Status};
 use chinwag_base::key::printable;
 
 /// Show the health of the daemon, its members, its state and its traffic
@@ -53,18 +53,8 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     }
     lines.push(members);
 
-    let in_step = &status.in_step;
-    let step = match in_step.of {
-        0 => "no other members to sync with".to_owned(),
-        of => {
-            // It shows what the peers reported last.
-            let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
-            let was = if is_cut_off { "was " } else { "" };
-            format!("{was}in sync with {} of {}", in_step.peers, text::count(of, "peer"))
-        }
-    };
     let keys = text::count(status.keys, "key");
-    lines.push(format!("state    {keys} · digest {:#} · {step}", status.digest));
+    lines.push(format!("state    {keys} · digest {:#} · {}", status.digest, spread(status)));
     if let Some(coming) = &status.coming {
         let of = coming.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
         let (cells, from) = (text::thousands(coming.cells), printable(&coming.from));
@@ -107,4 +97,24 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
+fn spread(status: &Status) -> String {
+    let (InStep { members: in_sync, of }, online) = (status.in_step, status.members.online());
+    if of <= 1 {
+        return "no other members to sync with".to_owned();
+    }
+    let mut parts = Vec::new();
+    if online < of {
+        parts.push(format!("{online} of {of} online"));
+    }
+    if online > 1 {
+        // It shows what the peers reported last.
+        let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
+        let were = if is_cut_off { "were " } else { "" };
+        parts.push(format!("{in_sync} of {of} members {were}in sync"));
+    }
+    parts.extend(text::only_here(status.only_here));
+    parts.join(" · ")
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 ///
 /// Each member answers from memory: it remembers the last 4,096 writes since its daemon started. AFTER is the time between the
 /// write, by the writer's clock, and its arrival, by the member's own clock, so it can be wrong by the difference between
-/// the two (`chinwag doctor` compares them). Exits 1 if a member does not have the write.
+/// the two (`chinwag doctor` compares them). Exits 1 if a member, online or not, lacks the write.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TraceArgs {
     /// The key
@@ -27,7 +27,9 @@ pub(crate) struct TraceArgs {
 impl TraceArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let trace = context.client()?.trace(&self.key, &self.field.field).await?;
-        let is_missed = |member: &TraceMember| matches!(member.path, TracePath::Lacks | TracePath::Silent);
+        let is_missed = |member: &TraceMember| {
+            matches!(member.path, TracePath::Lacks | TracePath::Silent | TracePath::Offline)
+        };
         let exit = if trace.members.iter().any(is_missed) { Exit::No } else { Exit::Yes };
         if context.out.json(&trace)? {
             return Ok(exit);
@@ -106,6 +108,8 @@ fn how(member: &TraceMember) -> String {
         TracePath::Lacks => "does not have it".to_owned(),
         TracePath::Silent => "does not answer".to_owned(),
         TracePath::Unconnected => "not connected, so not asked".to_owned(),
+        TracePath::Offline => "offline, and has not confirmed it".to_owned(),
+        TracePath::OfflineHolds => "offline, but has it".to_owned(),
         _ => "in an unknown way; is this program older than the daemon?".to_owned(),
     };
     if member.arrived_unix_ms.is_some() && member.durable_unix_ms.is_none() {

@@ -4,26 +4,25 @@ use super::Context;
 use crate::time::{now_unix_ms, timeout, to_ms, ttl};
 use crate::{End, complete, text};
 use chinwag_api::{
-    Bytes, Client, Condition, Exit, Failure, Kind, Operation, Outcome, TracePath, Wait, WriteOp, WriteReply,
-    WriteRequest,
+    Bytes, Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath,
+    Wait, WriteOp, WriteReply, WriteRequest,
 };
 use chinwag_base::key::printable;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The default of `--timeout`.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a command looks up how far its write has spread, after an interruption or a timeout.
+/// How long a command looks up how far its write has spread, after an interruption.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
-/// How long a reply may take from the daemon to here.
-const LATE_MS: u64 = 1_000;
 
 /// How many members must hold the write, and how long to wait for them.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct WaitArgs {
-    /// Return once this many members hold the write durably: a number, majority or all
-    #[arg(long, value_name = "N|majority|all")]
+    /// Return once this many members hold the write durably. all and majority count every member, also those that are stopped
+    /// or down; online means the members that are online now
+    #[arg(long, value_name = "N|all|majority|online")]
     pub(crate) wait: Option<Wait>,
-    /// Wait at most this long, such as 30s or 5m [default: 10s]
+    /// Wait this long, also for offline members, such as 30s or 5m. Without it, a wait ends at once if the online members can't
+    /// meet it, and after 10s at the latest
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -77,8 +76,8 @@ pub(crate) struct LendArgs {
     /// Expire after this time, such as 30s, 12h or 3d. Each member applies it by its own clock
     #[arg(long, value_name = "TIME", value_parser = ttl, conflicts_with = "ephemeral")]
     ttl: Option<Duration>,
-    /// Expire with the daemon that takes the write: hidden while that daemon is down, deleted once it has restarted or
-    /// left
+    /// Expire with the daemon that takes the write: hidden while that daemon is down, deleted once it has stopped,
+    /// restarted or been removed
     #[arg(long)]
     ephemeral: bool,
 }
@@ -93,29 +92,7 @@ impl LendArgs {
 impl WaitArgs {
     /// The request to write these operations and to wait as the flags say.
     pub(crate) fn request(&self, ops: Vec<Operation>) -> WriteRequest {
-        let timeout_ms = self.wait.map(|_| to_ms(self.timeout.unwrap_or(WAIT_TIMEOUT)));
-        WriteRequest { ops, wait: self.wait, timeout_ms }
-    }
-
-    /// The exit code for this reply. If the wait was not met, the error names the members that lack `last`, the last operation.
-    pub(crate) async fn judge(
-        &self,
-        client: &Client,
-        reply: &WriteReply,
-        last: Option<&Operation>,
-    ) -> Result<Exit, End> {
-        let Err(failure) = self.judged(reply) else { return Ok(Exit::Yes) };
-        let begun_unix_ms = now_unix_ms().saturating_sub(reply.after_ms as u64 + LATE_MS);
-        let spread = match last {
-            Some(last) => look_up(client, last, begun_unix_ms).await,
-            None => None,
-        };
-        Err(match spread {
-            Some(Spread { lacking, .. }) if !lacking.is_empty() => {
-                failure.because(format!("not confirmed by {}", text::names(&lacking))).into()
-            }
-            _ => failure.into(),
-        })
+        WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms) }
     }
 
     /// An error if the wait was not met.
@@ -151,9 +128,9 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
         return Failure::new(Kind::Interrupted, "interrupted");
     };
     match look_up(client, last, begun_unix_ms).await {
-        Some(Spread { lacking, of }) => {
+        Some(Spread { holders, of }) => {
             Failure::new(Kind::Interrupted, "interrupted: the write is safe on this machine and will spread")
-                .because(format!("{} of {of} members hold it so far", of - lacking.len()))
+                .because(format!("{holders} of {of} members hold it so far"))
         }
         None => Failure::new(Kind::Interrupted, "interrupted: this machine has not confirmed the write")
             .hint(format!("chinwag get {}", printable(last.op.key()))),
@@ -162,8 +139,8 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
 
 /// How far a write has spread.
 struct Spread {
-    /// The members that lack it or have not answered.
-    lacking: Vec<String>,
+    /// The members that are known to hold it.
+    holders: usize,
     /// All members.
     of: usize,
 }
@@ -174,10 +151,12 @@ async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> 
         let me = client.status().await.ok()?.id;
         let trace = client.trace(operation.op.key(), &operation.field).await.ok()?;
         let is_ours = trace.writer_id == me && trace.written_unix_ms >= begun_unix_ms;
-        let lacks = |path| matches!(path, TracePath::Lacks | TracePath::Silent | TracePath::Unconnected);
+        let lacks = |path| {
+            matches!(path, TracePath::Lacks | TracePath::Silent | TracePath::Unconnected | TracePath::Offline)
+        };
         let of = trace.members.len();
-        let lacking = trace.members.into_iter().filter(|member| lacks(member.path)).map(|member| member.name);
-        is_ours.then(|| Spread { lacking: lacking.collect(), of })
+        let holders = trace.members.iter().filter(|member| !lacks(member.path)).count();
+        is_ours.then_some(Spread { holders, of })
     };
     tokio::time::timeout(LOOK_UP_WITHIN, look_up).await.ok().flatten()
 }
@@ -197,7 +176,8 @@ pub(crate) async fn one(
             context.out.line(&format!("{} · {}", outcome(result, &operation), held(&reply)))?;
         }
     }
-    wait.judge(&client, &reply, Some(&operation)).await
+    wait.judged(&reply)?;
+    Ok(Exit::Yes)
 }
 
 /// Adds a hint to a missing key, unless the daemon has suggested a similar one.
@@ -208,16 +188,35 @@ pub(crate) fn or_try(failure: Failure, hint: &str) -> Failure {
     }
 }
 
+/// `saved here, but on 1 of 3 members (bob, cleo stopped)`.
 fn not_met(wait: Wait, reply: &WriteReply) -> Failure {
-    let wanted = match wait {
-        Wait::Majority => "a majority".to_owned(),
-        Wait::All => "all members".to_owned(),
-        Wait::Members(n) => text::count(n.into(), "member"),
+    let message = match &reply.lacking[..] {
+        [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
+        lacking => {
+            let members = text::count(reply.of, "member");
+            format!("saved here, but on {} of {members} ({})", reply.holders, by_state(lacking))
+        }
     };
-    let message = format!("the write is safe on this machine, but {wanted} did not confirm it in time");
-    Failure::new(Kind::WaitNotMet, message)
-        .because(format!("{} of {} hold it after {}", reply.holders, reply.of, text::time_ms(reply.after_ms)))
-        .hint("chinwag members")
+    let failure = Failure::new(Kind::WaitNotMet, message).because(format!(
+        "--wait {wait} is not met; the write stands and keeps spreading, so don't repeat it"
+    ));
+    failure.hint("chinwag members")
+}
+
+/// `bob, cleo stopped; dan did not confirm`.
+fn by_state(lacking: &[ReachMember]) -> String {
+    const NAMED_MAX: usize = 8;
+    let mut groups: BTreeMap<MemberState, Vec<String>> = BTreeMap::new();
+    for member in lacking {
+        groups.entry(member.state).or_default().push(printable(&member.name).into_owned());
+    }
+    let group = |(state, names): (MemberState, Vec<String>)| {
+        let (named, more) = names.split_at(names.len().min(NAMED_MAX));
+        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+        let state = if state == MemberState::Alive { "did not confirm".into() } else { state.to_string() };
+        format!("{}{more} {state}", named.join(", "))
+    };
+    groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
 }
 
 /// `on 3 of 3 members after 94 ms`.

@@ -28,15 +28,11 @@ async fn a_batch_is_one_write_and_tells_what_became_of_each_line() {
     assert_eq!(world.chinwag(&["batch", &file, "--wait", "majority"]).await, ran(0, out, ""));
     assert_eq!(
         world.fakes[0].asked()[0].body,
-        r#"{"ops":[{"op":"set","key":"greeting","value":"hello"},{"op":"incr","key":"visits","by":2}],"wait":"majority","timeout_ms":10000}"#
+        r#"{"ops":[{"op":"set","key":"greeting","value":"hello"},{"op":"incr","key":"visits","by":2}],"wait":"majority"}"#
     );
     let unmet = world.chinwag(&["batch", &file, "--wait", "all", "--timeout", "1"]).await;
     assert_eq!((unmet.exit.as_str(), unmet.out.as_str()), ("1", out));
-    assert!(
-        unmet.err.starts_with("error: the write is safe on this machine, but all members"),
-        "{}",
-        unmet.err
-    );
+    assert!(unmet.err.starts_with("error: saved here, but on 2 of 3 members (cy down)"), "{}", unmet.err);
     let json = world.chinwag(&["batch", &file, "--json"]).await;
     assert!(json.out.starts_with(r#"{"schema":"chinwag.write/1","token":"t""#), "{}", json.out);
     assert_eq!(json.out.lines().count(), 1);

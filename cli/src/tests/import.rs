@@ -158,7 +158,7 @@ async fn an_import_that_waits_in_vain_says_what_stands() {
     });
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
     let told = world.chinwag(&["import", &file(&world, &lines), "--wait", "all"]).await;
-    assert!(told.exit == "1" && told.err.contains("all members did not confirm it in time"), "{told:?}");
+    assert!(told.exit == "1" && told.err.contains("saved here, but on 2 of 3 members"), "{told:?}");
     assert!(told.err.contains("300 keys before this line are written"), "{told:?}");
 }
 

@@ -54,7 +54,7 @@ fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
         "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "version": "0.1.0",
         "overlay": {"name": "home", "id": "555996697583af831e1b6a46084b85e5"},
         "protocol": 1, "uptime_ms": 1, "healthy": true, "members": {"alive": 6, "suspect": 0, "down": 0, "stopped": 0},
-        "keys": 14, "digest": "00000000000000000000000000000000", "in_step": {"peers": 5, "of": 5},
+        "keys": 14, "digest": "00000000000000000000000000000000", "in_step": {"members": 6, "of": 6},
         "gossip": {"queue": 0, "queue_max": 1, "in_bytes_per_s": 1_229.0, "out_bytes_per_s": 1_127.0},
         "addresses": [], "socket": "s", "data": "d",
     });

@@ -39,6 +39,6 @@ pub(super) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History
 pub(super) async fn writes(State(daemon): Daemon, uri: Uri) -> Answered<Writes> {
     let query: WritesQuery = parse_query(&uri)?;
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
-    let look = move |node: &Node, observer: &Observer, now: Moment| observer.latest(limit, node, now);
+    let look = move |node: &Node, observer: &Observer, _| observer.latest(limit, node);
     Ok(Reply(daemon.running().await?.look(look).await?))
 }

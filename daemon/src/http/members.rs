@@ -122,7 +122,7 @@ fn in_use(announced: &[Address], connected: Option<Address>) -> Option<Address> 
     Some(same.copied().unwrap_or(connected))
 }
 
-const fn state(state: Standing) -> MemberState {
+pub(super) const fn state(state: Standing) -> MemberState {
     match state {
         Standing::Alive => MemberState::Alive,
         Standing::Suspect => MemberState::Suspect,

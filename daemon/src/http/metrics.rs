@@ -141,7 +141,12 @@ fn of_state(registry: &mut Registry, node: &Node, observer: &Observer, now: Mome
     };
     gauge("keys", "Keys of the replicated state", seen.keys);
     gauge("queue_entries", "Writes and received entries that wait for the disk", seen.queue);
-    gauge("members_in_step", "Connected members that hold the same state", seen.in_step.peers);
+    gauge(
+        "members_in_step",
+        "Members that are known to hold this state, including this one",
+        seen.in_step.members,
+    );
+    gauge("writes_only_here", "Writes that no other member has acknowledged", seen.only_here);
     gauge("dht_records", "Records of the DHT that are here", seen.dht.records);
     gauge("dht_handing_off_records", "Records that other owners are yet to get", seen.dht.handing_off);
     let gossip = node.gossip();

@@ -216,7 +216,7 @@ async fn joined(
         overlay,
         through: Through { name, address },
         after_ms: started.elapsed().as_millis() as u64,
-        members: seen.members.alive,
+        members: seen.in_step.of,
         keys: seen.keys,
     }))
 }

@@ -69,6 +69,7 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
         keys: seen.keys,
         digest: seen.digest,
         in_step: seen.in_step,
+        only_here: seen.only_here,
         coming: seen.coming,
         gossip: Gossip {
             queue: seen.queue,
@@ -97,6 +98,7 @@ pub(super) struct Seen {
     pub(super) keys: u64,
     digest: chinwag_base::Digest,
     pub(super) in_step: InStep,
+    pub(super) only_here: u64,
     coming: Option<Coming>,
     pub(super) queue: u64,
     pub(super) dht: DhtStatus,
@@ -109,7 +111,7 @@ impl Seen {
         let me = node.membership().me();
         let standings = standings(node);
         let mut members = Counts::default();
-        let mut in_step = InStep::default();
+        let mut in_step = InStep { members: 1, of: 0 };
         let mut phi_highest: Option<Phi> = None;
         let mut silent = Vec::new();
         for member in node.membership().members(now) {
@@ -119,6 +121,7 @@ impl Seen {
                 Standing::Down => members.down += 1,
                 Standing::Stopped => members.stopped += 1,
             }
+            in_step.of += 1;
             if member.id == me || !member.state.is_present() {
                 continue;
             }
@@ -130,8 +133,7 @@ impl Seen {
                 );
                 silent.push(Problem { kind: "silent".into(), message });
             }
-            in_step.of += 1;
-            in_step.peers += u64::from(standings.get(&member.id).is_some_and(|s| s.in_step));
+            in_step.members += u64::from(standings.get(&member.id).is_some_and(|s| s.in_step));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
                 phi_highest = Some(Phi {
                     name: observer.name(&member.id),
@@ -152,6 +154,7 @@ impl Seen {
             keys: replica.len() as u64,
             digest: replica.digest(),
             in_step,
+            only_here: if in_step.of > 1 { node.gossip().writes_only_here() } else { 0 },
             coming: node.gossip().coming().map(|coming| Coming {
                 from: observer.name(&coming.from),
                 cells: coming.cells as u64,

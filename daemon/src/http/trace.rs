@@ -55,6 +55,8 @@ fn member(observer: &Observer, id: NodeId, said: Footprint) -> TraceMember {
         Footprint::Lacks => (TracePath::Lacks, None, None),
         Footprint::Silent => (TracePath::Silent, None, None),
         Footprint::Unconnected => (TracePath::Unconnected, None, None),
+        Footprint::Offline { holds: true } => (TracePath::OfflineHolds, None, None),
+        Footprint::Offline { holds: false } => (TracePath::Offline, None, None),
     };
     TraceMember {
         name: observer.name(&id),

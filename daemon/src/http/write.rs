@@ -1,28 +1,31 @@
 //! Writing.
 
+use super::members::state;
 use super::read::{in_command, nearest, parse_field, some_keys, token};
-use super::{Answered, Daemon, Reply, Text, offload};
+use super::{Daemon, Refused, Reply, Text, offload};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
-use crate::observe::cell_kind;
+use crate::observe::{Observer, cell_kind};
 use axum::extract::State;
+use axum::http::StatusCode;
 use chinwag_api::{
-    Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, Wait, WriteOp,
-    WriteReply, WriteRequest,
+    Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, ReachMember,
+    Wait, WriteOp, WriteReply, WriteRequest,
 };
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
-use chinwag_base::{Key, Value};
+use chinwag_base::{Key, Moment, NodeId, Value};
 use chinwag_crdt::{Found, Op, OpError, Outcome, Term};
 use chinwag_gossip::{WriteError, Written};
-use chinwag_node::Reply as Answer;
+use chinwag_node::{Node, Reply as Answer};
 use std::time::Duration;
 
-/// How long a wait for other members lasts, unless the client says.
-const WAIT_WITHIN: Duration = Duration::from_secs(10);
 /// A larger body, such as a few hundred small operations, is parsed on another thread.
 const LARGE_BODY_BYTES: usize = 8 * 1024;
 
-pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteReply> {
+pub(super) async fn write(
+    State(daemon): Daemon,
+    body: Text,
+) -> Result<(StatusCode, Reply<WriteReply>), Refused> {
     let is_large = body.len() > LARGE_BODY_BYTES;
     let parse = move || {
         let mut request = WriteRequest::from_json(&body)?;
@@ -32,7 +35,7 @@ pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteRe
     let ((ops, asked), request, _body) = offload(is_large, parse).await??;
     let engine = daemon.running().await?;
     engine.is_member()?;
-    let timeout = request.timeout_ms.map_or(WAIT_WITHIN, Duration::from_millis);
+    let timeout = request.timeout_ms.map(Duration::from_millis);
     if let Some(Wait::Members(wanted)) = request.wait {
         can_wait_for(&engine, u64::from(wanted)).await?;
     }
@@ -41,6 +44,7 @@ pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteRe
         Some(Wait::Members(n)) => chinwag_gossip::Wait::Count(n as usize),
         Some(Wait::Majority) => chinwag_gossip::Wait::Majority,
         Some(Wait::All) => chinwag_gossip::Wait::All,
+        Some(Wait::Online) => chinwag_gossip::Wait::Online,
     };
     let written = match commit(&engine, ops, wait, timeout).await? {
         Ok(written) => written,
@@ -61,14 +65,33 @@ pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<WriteRe
         results.push(result(op, writes));
         (outcomes, done) = (rest, end);
     }
-    Ok(Reply(WriteReply {
+    let status = if written.met { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let reply = WriteReply {
         token: token(&written.token),
         holders: written.holders as u64,
         of: written.of as u64,
         met: written.met,
+        lacking: named(&engine, written.lacking).await,
         after_ms: written.after.as_secs_f64() * 1_000.0,
         results,
-    }))
+    };
+    Ok((status, Reply(reply)))
+}
+
+/// These members with their names and states, sorted by name. The write is durable, so a failure here must not become an error.
+async fn named(engine: &Engine, ids: Vec<NodeId>) -> Vec<ReachMember> {
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let look = move |node: &Node, observer: &Observer, now: Moment| {
+        let members = ids.iter().filter_map(|id| node.membership().member(now, id));
+        let named =
+            members.map(|m| ReachMember { name: observer.name(&m.id), id: m.id, state: state(m.state) });
+        named.collect::<Vec<_>>()
+    };
+    let mut members = engine.look(look).await.unwrap_or_default();
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    members
 }
 
 /// Writes, and waits as long as was asked for.
@@ -76,9 +99,9 @@ pub(crate) async fn commit(
     engine: &Engine,
     ops: Vec<Op>,
     wait: chinwag_gossip::Wait,
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Result<Result<Written, WriteError>, Unanswered> {
-    let wait_until = (wait != chinwag_gossip::Wait::Local).then(|| clock::now() + timeout);
+    let wait_until = timeout.map(|timeout| clock::now() + timeout);
     let ask = move |request| chinwag_gossip::Input::Write { request, ops, wait, wait_until };
     match engine.call(ask).await? {
         Answer::Gossip(chinwag_gossip::Reply::Written(written)) => Ok(written),
@@ -88,12 +111,7 @@ pub(crate) async fn commit(
 
 /// Refuses a wait for more members than there are, which could only end in a timeout.
 async fn can_wait_for(engine: &Engine, wanted: u64) -> Result<(), Failure> {
-    let members = engine
-        .look(|node, _, now| {
-            let members = node.membership().members(now);
-            members.filter(|member| member.state != chinwag_membership::State::Stopped).count() as u64
-        })
-        .await?;
+    let members = engine.look(|node, _, now| node.membership().liveness(now).count() as u64).await?;
     if wanted <= members {
         return Ok(());
     }

@@ -140,7 +140,7 @@ fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
 }
 
 /// What a start makes of it.
-fn live_again(examined: &mut Examined, Recovered { checkpoint, rows }: Recovered) {
+fn live_again(examined: &mut Examined, Recovered { checkpoint, rows, .. }: Recovered) {
     let mut expected = rows.first().map_or(0, |(first, _)| (*first).min(checkpoint.position + 1));
     for (position, _) in &rows {
         if *position > expected {

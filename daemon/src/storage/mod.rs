@@ -7,6 +7,7 @@
 //! | `cells` | key, 0, 1, 2 … | both again, and some parts of the key's cell |
 //! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `state` |
 //! | `invites` | the secret's key | what the invite gives, and to whom it was given |
+//! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
 //! A row is four bytes of CRC-32 and then the encoded value. A commit appends to the log, one fsync for all that waited,
@@ -23,6 +24,7 @@
 //! does *not* hold the batch, the batch is known not to have happened: its clients are told, and the daemon goes on.
 //! Anything else is a crash, because after a failed fsync nobody knows what the disk holds.
 
+mod acknowledged;
 mod cells;
 mod compact;
 pub(crate) mod database;
@@ -37,6 +39,7 @@ pub(crate) mod rows;
 mod state;
 mod writer;
 
+pub(crate) use acknowledged::AcknowledgedClocks;
 pub(crate) use compact::Compacted;
 pub(crate) use examine::{Examined, Snapshot, examine};
 pub(crate) use invites::{Offer, OpenInvite, Redeemed, Shown};
@@ -57,6 +60,7 @@ const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
 const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
 const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
+const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
 /// Names in [`META`].

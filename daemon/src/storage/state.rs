@@ -138,7 +138,7 @@ pub(super) fn read(
         write(txn, &head, 0)?;
     }
     let rows = read_log(txn, journal, bad_rows)?;
-    Ok(Recovered { checkpoint: head.with(cells), rows })
+    Ok(Recovered { checkpoint: head.with(cells), rows, acknowledged: super::acknowledged::read(txn)? })
 }
 
 /// What stands beside the cells, without any: the first copy that is whole.

@@ -1,5 +1,6 @@
 //! The writer thread: takes everything that waits, commits it atomically, and reports the result.
 
+use super::acknowledged::{self, Clocks};
 use super::database::{META, is_for_want_of_room, open_database};
 use super::invites::{self, OpenInvite, Redeemed, Shown};
 use super::replaced::Saved;
@@ -73,6 +74,7 @@ enum Job {
     },
     EndInvites,
     FlushInvites(oneshot::Sender<Result<(), String>>),
+    Acknowledged(Clocks),
     Close,
     Probe,
     Snapshot,
@@ -163,6 +165,11 @@ impl Storage {
     /// Writes a checkpoint down; rows up to `cut` that are in it go. The answer is a [`Stored`].
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
+    }
+
+    /// Replaces the members' last acknowledged clocks. There is no answer.
+    pub(super) fn store_acknowledged(&self, clocks: Clocks) {
+        self.send(Job::Acknowledged(clocks));
     }
 
     /// Shows the store as it is. The answer is a [`Stored`], in its order among the others.
@@ -354,7 +361,7 @@ impl Writer {
                     let _ = reply.send(result);
                     continue;
                 }
-                Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
+                Job::Acknowledged(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
             };
             let _ = self.stored.send(told);
         }
@@ -409,6 +416,7 @@ impl Writer {
                 Job::Commit { first, rows, .. } => state::append(&txn, (*first..).zip(&*rows))?,
                 Job::Checkpoint { checkpoint, cut } => state::write(&txn, checkpoint, *cut)?,
                 Job::EndInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
+                Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
                 Job::AddInvite { secret, invite, now, added, .. } => {
                     *added = invites::add(&txn, secret, invite, *now)?;

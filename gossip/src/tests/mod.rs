@@ -1,5 +1,6 @@
 //! Scenarios: several replicas in virtual time.
 
+mod absence;
 mod cells;
 mod durable;
 mod expiry;

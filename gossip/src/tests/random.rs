@@ -60,7 +60,8 @@ fn run(seed: u64, steps: usize) -> Deeds {
                     add("set", &element),
                     set(&format!("reg{}", rng.random_range(0..3)), &element),
                 ];
-                let wait = [Wait::Local, Wait::Majority, Wait::All, Wait::Count(2)][rng.random_range(0..4)];
+                let wait = [Wait::Local, Wait::Majority, Wait::All, Wait::Online, Wait::Count(2)]
+                    [rng.random_range(0..5)];
                 let request = world.write_and_wait(node, ops, wait, Some(300 * MS));
                 increments.insert(request, by);
                 elements.insert(request, element);

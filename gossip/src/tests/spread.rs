@@ -144,13 +144,13 @@ fn waits_are_met_by_durable_holders() {
     // Two of five are down: there is still a majority, and all live members answer too.
     world.crash(3);
     world.crash(4);
-    let requests = [Wait::Majority, Wait::All, Wait::Count(4)].map(|wait| ask(&mut world, wait));
+    let requests = [Wait::Majority, Wait::Online, Wait::Count(4)].map(|wait| ask(&mut world, wait));
     world.run_until(3_000 * MS, "all are answered", |w| w.open_requests() == 0);
     let answers = requests.map(|r| {
         let written = world.written(r);
         (written.met, written.holders, written.needed, written.of)
     });
-    assert_eq!(answers, [(true, 3, 3, 5), (true, 3, 3, 3), (false, 3, 4, 5)]);
+    assert_eq!(answers, [(true, 3, 3, 5), (true, 3, 3, 5), (false, 3, 4, 5)]);
     assert!(world.written(requests[2]).after >= 2_000 * MS);
 
     // With a third one down there is no majority. The write stands and is reported accordingly.

@@ -219,6 +219,14 @@ impl World {
         self.tell_members();
     }
 
+    /// Restarts an idle node, which stores its acknowledged clocks first.
+    pub(super) fn restart_cleanly(&mut self, node: usize) {
+        let acknowledged = self.gossip(node).acknowledged();
+        self.nodes[node].disk.store_acknowledged(acknowledged);
+        self.crash(node);
+        self.start(node);
+    }
+
     /// SIGSTOP: connections stay open, frames are queued, the clock continues.
     pub(super) fn stop(&mut self, node: usize) {
         self.hosts.suspend(node);
@@ -259,7 +267,7 @@ impl World {
         self.handle(node, Input::Wall(wall));
     }
 
-    fn tell_members(&mut self) {
+    pub(super) fn tell_members(&mut self) {
         let members = self.members();
         for node in self.hosts.up() {
             self.handle(node, Input::Members { members: members.clone() });

@@ -504,6 +504,7 @@ fn json() {
         holders: 2,
         of: 3,
         met: true,
+        lacking: Vec::new(),
         after_ms: 1.25,
         results: vec![
             chinwag_api::Outcome::Set { key: "k".into(), value: "v".into() },

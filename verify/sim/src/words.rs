@@ -191,6 +191,9 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
                 format!("compared its whole state with {}: {cells} cells received", name(world, from))
             }
             G::Converged { members, .. } => format!("sees {members} members in sync"),
+            G::Partial { members, missing, .. } => {
+                format!("sees {members} of {} members in sync", members + missing.len())
+            }
             G::Diverged { .. } => "sees that members differ".to_owned(),
             G::Behind { peer, ops } => format!("sees {} behind by {ops}", name(world, peer)),
             other => format!("{other:?}"),

@@ -106,6 +106,8 @@ impl World {
             E::ExchangeDone { .. } => self.count("exchanges"),
             E::ExchangeAbandoned { .. } => self.count("exchanges_abandoned"),
             E::Converged { .. } => self.count("converged"),
+            E::Partial { .. } => self.count("partial"),
+            E::Stuck { .. } => self.count("stuck"),
             E::Diverged { .. } => self.count("diverged"),
             E::Behind { .. } => self.count("behind"),
             E::Corrupt { .. } => {

@@ -1,0 +1,63 @@
+//! The last acknowledged clock of each member, kept across disconnects.
+//!
+//! These clocks answer "which writes are only on this machine?" while members are offline. They never satisfy a wait and
+//! never shorten the log, because a member may return with an older disk. Its first complete report replaces its old clock.
+
+use crate::peer::Peer;
+use chinwag_base::NodeId;
+use chinwag_crdt::{Clock, Dot};
+use std::collections::BTreeMap;
+
+/// Each member's clock at the end of its last connection.
+#[derive(Debug)]
+pub(crate) struct Acknowledged {
+    clocks: BTreeMap<NodeId, Clock>,
+}
+
+impl Acknowledged {
+    pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>) -> Self {
+        Acknowledged { clocks: recovered }
+    }
+
+    /// Whether no member has ever acknowledged a write.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.clocks.is_empty()
+    }
+
+    /// The writes that a member has acknowledged. `peer` is its present connection, and `ours` our clock.
+    pub(crate) fn clock(&self, member: NodeId, peer: Option<&Peer>, ours: &Clock) -> Clock {
+        let mut clock = self.earlier(member, peer).cloned().unwrap_or_default();
+        if let Some(peer) = peer {
+            clock.merge(peer.in_step_at());
+            clock.merge(peer.known());
+        }
+        // A peer can invent replicas, which must not outlive its connection.
+        if ours.contains_all(&clock) { clock } else { clock.only(ours.replicas()) }
+    }
+
+    /// Whether a member has acknowledged a write. `peer` is its present connection.
+    pub(crate) fn covers(&self, member: NodeId, peer: Option<&Peer>, dot: Dot) -> bool {
+        peer.is_some_and(|peer| peer.covers(dot) || peer.in_step_at().covers(dot))
+            || self.earlier(member, peer).is_some_and(|clock| clock.covers(dot))
+    }
+
+    /// Whether the clock of any member's last connection lacks a write.
+    pub(crate) fn any_lacks(&self, dot: Dot) -> bool {
+        self.clocks.iter().any(|(member, clock)| *member != dot.replica.node && !clock.covers(dot))
+    }
+
+    /// Keeps the clock of a member whose connection has ended.
+    pub(crate) fn keep(&mut self, member: NodeId, peer: &Peer, ours: &Clock) {
+        let clock = self.clock(member, Some(peer), ours);
+        self.clocks.insert(member, clock);
+    }
+
+    pub(crate) fn remove(&mut self, member: NodeId) {
+        self.clocks.remove(&member);
+    }
+
+    /// The clock of the last connection, unless the present one has replaced it.
+    fn earlier(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
+        self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
+    }
+}

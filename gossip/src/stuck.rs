@@ -1,0 +1,110 @@
+//! Detects a difference with a connected peer that makes no progress, whatever its cause.
+//!
+//! Under load two replicas are never equal, and new writes may flow past one that is stuck. So neither "the states differ" nor
+//! "something arrives" is a usable test. Instead, both clocks are recorded when a difference is first seen, and the
+//! writes in them that either side still lacks are counted once per round. Progress means that this count falls. At
+//! zero, the clocks are recorded again.
+//!
+//! Progress that this count can't show also counts: whole cells that arrive on either side, and a peer whose summaries
+//! follow our own recent clocks. Nothing but whole cells counts while equal clocks have unequal states.
+
+use crate::Event;
+use crate::context::Context;
+use crate::peer::Peer;
+use crate::state::State;
+use chinwag_base::limits::SYNC_STUCK_MS;
+use chinwag_base::{Digest, Moment, NodeId};
+use chinwag_crdt::Clock;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const STUCK_AFTER: Duration = Duration::from_millis(SYNC_STUCK_MS);
+
+/// The differences with online members. One survives a reconnect, which may be a symptom of it.
+#[derive(Debug)]
+pub(crate) struct Differences {
+    open: BTreeMap<NodeId, Difference>,
+    checked: Moment,
+    /// Cells that the running transfer had brought at the last check.
+    cells: Option<usize>,
+}
+
+#[derive(Debug)]
+struct Difference {
+    /// Our clock and the peer's, as recorded.
+    ours: Clock,
+    theirs: Clock,
+    /// The lowest count so far of the writes in them that one side lacks.
+    remaining: u64,
+    /// The digests of clock and state in the peer's summary at the last check.
+    digests: Option<(Digest, Digest)>,
+    /// Connected time since the last progress.
+    idle: Duration,
+}
+
+impl Differences {
+    pub(crate) fn new(now: Moment) -> Self {
+        Differences { open: BTreeMap::new(), checked: now, cells: None }
+    }
+
+    /// The connected peers whose difference is stuck, each with the time since its last progress.
+    pub(crate) fn stuck<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (NodeId, Duration)> + 'a {
+        let idle = self.open.iter().map(|(id, difference)| (*id, difference.idle));
+        idle.filter(|(id, idle)| *idle >= STUCK_AFTER && state.peers().contains_key(id))
+    }
+
+    /// Checks all peers; call it once per round. `cells` have arrived in the running transfer, if there is one.
+    pub(crate) fn check(&mut self, cx: &mut Context, state: &State, cells: Option<usize>) {
+        // A longer gap means that this process was paused or the machine slept.
+        let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
+        let has_new_cells = cells > self.cells && cells > Some(0);
+        (self.checked, self.cells) = (cx.now(), cells);
+        self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
+        for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_step(peer)) {
+            let Some(difference) = self.open.get_mut(&id) else {
+                self.open.insert(id, Difference::new(state, peer));
+                continue;
+            };
+            let was_stuck = difference.idle >= STUCK_AFTER;
+            let has_progressed = difference.update(state, peer) || has_new_cells;
+            difference.idle = if has_progressed { Duration::ZERO } else { difference.idle + elapsed };
+            if difference.idle >= STUCK_AFTER && !was_stuck {
+                let ours = state.replica().clock();
+                cx.event(Event::Stuck {
+                    peer: id,
+                    they_lack: ours.count_minus(peer.known()),
+                    we_lack: peer.known().count_minus(ours),
+                    after: difference.idle,
+                });
+            }
+        }
+    }
+}
+
+impl Difference {
+    fn new(state: &State, peer: &Peer) -> Self {
+        let (ours, theirs) = (state.replica().clock().clone(), peer.known().clone());
+        let remaining = ours.count_minus(&theirs).saturating_add(theirs.count_minus(&ours));
+        let digests = peer.summary().map(|summary| (summary.clock, summary.state));
+        Difference { ours, theirs, remaining, digests, idle: Duration::ZERO }
+    }
+
+    /// Returns whether there was progress since the last call.
+    fn update(&mut self, state: &State, peer: &Peer) -> bool {
+        let (mut is_following, mut receives_cells) = (false, false);
+        if let Some(summary) = peer.summary()
+            && let Some((clock, cells)) = self.digests.replace((summary.clock, summary.state))
+        {
+            is_following = summary.clock != clock && state.versions().had(summary.clock);
+            receives_cells = summary.unsettled && summary.state != cells && summary.clock == clock;
+        }
+        let they_lack = self.ours.count_minus(peer.known());
+        let remaining = they_lack.saturating_add(self.theirs.count_minus(state.replica().clock()));
+        let has_fallen = remaining < self.remaining;
+        self.remaining = self.remaining.min(remaining);
+        if remaining == 0 || is_following {
+            *self = Difference { idle: self.idle, ..Difference::new(state, peer) };
+        }
+        receives_cells || (has_fallen || is_following) && !peer.has_other_state()
+    }
+}

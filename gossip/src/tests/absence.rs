@@ -1,0 +1,344 @@
+//! Offline members: waits, convergence and acknowledged clocks count them. And differences that make no progress.
+
+use super::world::*;
+use crate::{Convergence, Event, Footprint, Input, Path, RequestId, Wait};
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+const S: Duration = Duration::from_secs(1);
+
+/// Members that share one write.
+fn converged(members: usize, seed: u64) -> World {
+    let mut world = World::new(members, seed);
+    world.write(0, vec![set("first", "v")]);
+    world.run(2 * S);
+    assert!((0..members).all(|node| world.gossip(node).is_converged()));
+    world.events.clear();
+    world
+}
+
+/// Cuts a node off, and makes each side declare the other down.
+fn isolate(world: &mut World, isolated: usize) {
+    world.partition(&[isolated]);
+    for node in 0..world.nodes.len() {
+        let mut members = world.members();
+        for (other, member) in members.iter_mut().enumerate() {
+            member.alive = (other == isolated) == (node == isolated);
+        }
+        world.handle(node, Input::Members { members });
+    }
+}
+
+fn heal(world: &mut World) {
+    world.tell_members();
+    world.connect_all();
+    world.run(2 * S);
+}
+
+/// `after` of each convergence that a node has reported, in whole seconds.
+fn convergences(world: &World, node: usize) -> Vec<u64> {
+    let after = |(_, at, event): &(_, usize, Event)| match event {
+        Event::Converged { after, .. } if *at == node => Some(after.as_secs()),
+        _ => None,
+    };
+    world.events.iter().filter_map(after).collect()
+}
+
+fn partials(world: &World, node: usize) -> Vec<(usize, Vec<chinwag_base::NodeId>)> {
+    let counts = |(_, at, event): &(_, usize, Event)| match event {
+        Event::Partial { members, missing, .. } if *at == node => Some((*members, missing.clone())),
+        _ => None,
+    };
+    world.events.iter().filter_map(counts).collect()
+}
+
+fn write(world: &mut World, wait: Wait, timeout: Option<Duration>) -> RequestId {
+    world.write_and_wait(0, vec![increment("n", 1)], wait, timeout)
+}
+
+#[test]
+fn a_wait_that_the_online_members_cannot_meet_ends_at_once_and_names_the_others() {
+    let mut world = converged(3, 1);
+    world.crash(2);
+    let all = write(&mut world, Wait::All, None);
+    world.run(50 * MS);
+    let written = world.written(all);
+    assert_eq!((written.met, written.holders, written.of, &written.lacking[..]), (false, 2, 3, &[id(2)][..]));
+
+    world.crash(1);
+    let requests = [Wait::All, Wait::Majority, Wait::Count(2)].map(|wait| write(&mut world, wait, None));
+    let online = write(&mut world, Wait::Online, None);
+    world.run(10 * MS);
+    for written in requests.map(|request| world.written(request)) {
+        assert_eq!((written.met, written.holders, written.of), (false, 1, 3));
+        assert_eq!(written.lacking, [id(1), id(2)]);
+    }
+    let written = world.written(online);
+    assert_eq!((written.met, written.holders, written.of), (true, 1, 3));
+}
+
+#[test]
+fn a_silent_member_delays_an_unreachable_wait_by_one_second() {
+    let mut world = converged(3, 2);
+    world.crash(2);
+    world.stop(1);
+    let request = write(&mut world, Wait::All, None);
+    world.run(1_100 * MS);
+    assert_eq!(world.written(request).lacking, [id(1), id(2)]);
+}
+
+#[test]
+fn a_wait_with_a_timeout_is_met_by_a_member_that_returns() {
+    let mut world = converged(2, 3);
+    world.crash(1);
+    let request = write(&mut world, Wait::All, Some(60 * S));
+    world.run(30 * S);
+    world.start(1);
+    world.connect_all();
+    world.run(S);
+    assert!(world.written(request).met);
+}
+
+#[test]
+fn a_wait_without_a_timeout_ends_when_a_needed_member_goes_down_or_after_ten_seconds() {
+    let mut world = converged(2, 4);
+    world.cut(0, 1);
+    let request = write(&mut world, Wait::All, None);
+    world.run(11 * S);
+    assert_eq!((world.written(request).met, world.written(request).after), (false, 10 * S));
+
+    let requests = [Wait::All, Wait::Online].map(|wait| write(&mut world, wait, None));
+    world.run(S);
+    assert_eq!(world.open_requests(), 2);
+    world.crash(1);
+    assert!(requests.iter().all(|request| !world.written(*request).met));
+}
+
+#[test]
+fn a_wait_stops_counting_a_removed_member() {
+    let mut world = converged(3, 5);
+    world.crash(2);
+    let request = write(&mut world, Wait::All, Some(60 * S));
+    world.run(S);
+    world.handle(0, Input::MembersChanged { members: Vec::new(), gone: vec![id(2)] });
+    let written = world.written(request);
+    assert_eq!((written.met, written.holders, written.of), (true, 2, 2));
+}
+
+#[test]
+fn a_newcomer_meets_no_wait_and_reports_no_convergence_before_it_has_the_member_list() {
+    let mut world = converged(4, 6);
+    world.crash(2);
+    world.crash(3);
+    let members = world.members();
+    world.handle(0, Input::MembersKnown(false));
+    world.handle(0, Input::Members { members: members[..2].to_vec() });
+    let requests = [Wait::All, Wait::Majority, Wait::Online].map(|wait| write(&mut world, wait, None));
+    let local = write(&mut world, Wait::Local, None);
+    world.run(2 * S);
+    assert!(world.written(local).met);
+    assert_eq!((world.open_requests(), convergences(&world, 0)), (3, vec![]));
+    assert!(matches!(world.gossip(0).convergence(), Convergence::Differing { .. }));
+
+    world.handle(0, Input::Members { members });
+    world.handle(0, Input::MembersKnown(true));
+    assert_eq!(requests.map(|request| world.written(request).met), [false, false, true]);
+}
+
+#[test]
+fn convergence_needs_all_members_and_is_timed_from_the_first_lacked_write() {
+    let mut world = converged(3, 7);
+    isolate(&mut world, 2);
+    world.run(12 * S);
+    assert_eq!(world.gossip(0).convergence(), Convergence::Online { missing: vec![id(2)] });
+    assert_eq!(partials(&world, 0), [], "no member lacks a write yet");
+
+    world.write(2, vec![set("note", "of the isolated member")]);
+    world.run(10 * S);
+    world.write(0, vec![set("note", "of the others")]);
+    world.run(30 * S);
+    assert_eq!(partials(&world, 1), [(2, vec![id(2)])]);
+    assert_eq!(partials(&world, 2), [(1, vec![id(0), id(1)])]);
+    assert_eq!(world.count(|event| matches!(event, Event::Converged { .. })), 0);
+
+    heal(&mut world);
+    for node in 0..3 {
+        assert_eq!(convergences(&world, node), [40], "node {node}");
+    }
+}
+
+#[test]
+fn the_time_until_convergence_survives_a_restart_of_the_writer() {
+    let mut world = converged(2, 8);
+    world.crash(1);
+    world.run(10 * S);
+    world.write(0, vec![set("k", "v")]);
+    world.run(20 * S);
+    world.restart_cleanly(0);
+    world.run(30 * S);
+    world.start(1);
+    heal(&mut world);
+    assert_eq!(convergences(&world, 0), [50]);
+}
+
+#[test]
+fn old_writes_do_not_count_as_lacked_by_a_newcomer() {
+    let mut world = converged(2, 9);
+    // Keeps the log, so that the newcomer receives entries with their times.
+    world.handle(0, Input::MembersKnown(false));
+    world.write(0, vec![set("k", "v")]);
+    world.run(100 * S);
+    world.join();
+    world.handle(0, Input::MembersKnown(true));
+    heal(&mut world);
+    assert_eq!(convergences(&world, 2), [0]);
+}
+
+#[test]
+fn a_writer_whose_clock_is_behind_hardly_lengthens_the_time_until_convergence() {
+    let mut world = converged(2, 10);
+    world.nodes[0].skew_ms = 3_600_000;
+    world.tell_wall(0);
+    world.run(100 * S);
+    world.write(1, vec![set("k", "v")]);
+    world.run(S);
+    assert!(matches!(convergences(&world, 0)[..], [0 | 1]), "{:?}", convergences(&world, 0));
+}
+
+#[test]
+fn partial_agreement_is_reported_at_most_once_a_second_and_for_the_last_state() {
+    let mut world = converged(2, 11);
+    world.crash(1);
+    for _ in 0..300 {
+        write(&mut world, Wait::Local, None);
+        world.run(10 * MS);
+    }
+    world.run(60 * S);
+    assert!((3..=4).contains(&partials(&world, 0).len()));
+    let digest = world.gossip(0).replica().digest();
+    assert_eq!(world.count(|event| matches!(event, Event::Partial { digest: d, .. } if *d == digest)), 1);
+}
+
+#[test]
+fn writes_only_on_this_machine_are_counted_across_disconnects_and_restarts() {
+    let mut world = converged(3, 12);
+    world.write(1, vec![set("theirs", "v")]);
+    world.run(S);
+    assert!(world.gossip(0).has_acknowledged_all(id(1)));
+    world.crash(1);
+    world.crash(2);
+    assert_eq!(world.gossip(0).writes_only_here(), 0);
+    assert!(!world.gossip(0).has_acknowledged_all(id(1)), "it is not connected");
+
+    world.write(0, vec![set("a", "v"), set("b", "v")]);
+    world.run(S);
+    assert_eq!(world.gossip(0).writes_only_here(), 2);
+    world.restart_cleanly(0);
+    assert_eq!(world.gossip(0).writes_only_here(), 2);
+
+    world.start(2);
+    world.connect_all();
+    assert!(!world.gossip(0).has_acknowledged_all(id(2)));
+    world.run(S);
+    assert_eq!(world.gossip(0).writes_only_here(), 0);
+    assert!(world.gossip(0).has_acknowledged_all(id(2)));
+}
+
+#[test]
+fn a_member_that_returns_with_an_empty_disk_no_longer_counts_as_a_holder() {
+    let mut world = converged(2, 13);
+    world.crash(1);
+    world.lose_disk(1);
+    world.set_disk_full(1, true);
+    world.start(1);
+    assert_eq!(world.gossip(0).writes_only_here(), 0);
+    heal(&mut world);
+    assert_eq!(world.gossip(0).writes_only_here(), 1);
+    world.crash(1);
+    assert_eq!(world.gossip(0).writes_only_here(), 1);
+}
+
+#[test]
+fn an_offline_member_receives_entries_from_the_log_when_it_returns() {
+    let mut world = converged(3, 14);
+    world.crash(2);
+    world.write(0, vec![set("k", "v")]);
+    world.run(600 * S);
+    world.restart_cleanly(0);
+    world.crash(1);
+    world.run(10 * S);
+    world.start(2);
+    heal(&mut world);
+    assert_eq!(world.count(|event| matches!(event, Event::Applied { path: Path::Synced { .. }, .. })), 1);
+    assert_eq!(world.count(|event| matches!(event, Event::CellsDone { .. })), 0);
+}
+
+#[test]
+fn a_trace_lists_offline_members() {
+    let mut world = converged(3, 15);
+    world.crash(2);
+    world.write(0, vec![set("k", "v")]);
+    world.run(S);
+    world.crash(1);
+    world.handle(0, Input::Trace { request: RequestId(1_000), key: "k".parse().unwrap() });
+    let members = &world.traces[&RequestId(1_000)].as_ref().unwrap().members;
+    assert_eq!(members[&id(1)], Footprint::Offline { holds: true });
+    assert_eq!(members[&id(2)], Footprint::Offline { holds: false });
+}
+
+fn stuck(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {
+    world.gossip(node).stuck().map(|(peer, _)| peer).collect()
+}
+
+#[test]
+fn a_difference_without_progress_is_reported_once_after_a_minute() {
+    let mut world = converged(2, 16);
+    world.set_disk_full(1, true);
+    world.write(0, vec![set("k", "v")]);
+    world.run(55 * S);
+    assert_eq!(stuck(&world, 0), []);
+    world.run(120 * S);
+    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![id(1)], vec![id(0)]));
+    assert_eq!(world.count(|event| matches!(event, Event::Stuck { they_lack: 1, we_lack: 0, .. })), 1);
+
+    world.set_disk_full(1, false);
+    world.run(15 * S);
+    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![], vec![]));
+}
+
+#[test]
+fn other_writes_that_flow_do_not_hide_a_stuck_one() {
+    let mut world = converged(2, 17);
+    world.make_reader(1, &[]);
+    world.write(1, vec![set("refused", "v")]);
+    for _ in 0..700 {
+        write(&mut world, Wait::Local, None);
+        world.run(100 * MS);
+    }
+    assert!(world.read(0, "refused").is_none() && world.read(1, "n").is_some());
+    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![id(1)], vec![id(0)]));
+}
+
+#[test]
+fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
+    let mut world = converged(3, 18);
+    world.rules.link_us = 40_000..=40_000;
+    for n in 0..2_500 {
+        world.write(n % 3, vec![increment("n", 1)]);
+        world.run(30 * MS);
+    }
+    assert_eq!(world.count(|event| matches!(event, Event::Converged { .. } | Event::Stuck { .. })), 0);
+}
+
+#[test]
+fn time_asleep_does_not_count_as_stuck() {
+    let mut world = converged(2, 19);
+    world.set_disk_full(1, true);
+    world.write(0, vec![set("k", "v")]);
+    world.run(5 * S);
+    world.stop(0);
+    world.run(600 * S);
+    world.resume(0);
+    world.run(5 * S);
+    assert_eq!(stuck(&world, 0), []);
+}
