@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, path, what follows the path, and what it does.
-const ENDPOINTS: [(&str, &str, &str, &str); 41] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 42] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -52,7 +52,8 @@ const ENDPOINTS: [(&str, &str, &str, &str); 41] = [
     ("POST", paths::INIT, "", "makes an overlay"),
     ("POST", paths::INVITE, "", "makes an invite"),
     ("POST", paths::JOIN, "", "joins an overlay"),
-    ("POST", paths::LEAVE, "", "leaves the overlay, and ends the daemon"),
+    ("GET", paths::LEAVE, "", "what a leave has still to hand over"),
+    ("POST", paths::LEAVE, "{force}", "hands over, leaves the overlay for good, and ends the daemon"),
     ("GET", paths::GRANTS, "", "lists the rights of the members"),
     ("POST", paths::GRANTS, "", "gives a member another grant"),
     ("POST", paths::EVICT, "", "puts a member out for good"),

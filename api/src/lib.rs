@@ -31,8 +31,9 @@
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
-//! | `POST /v1/leave` | [`LeaveReply`] |
-//! | `POST /v1/stop` [`StopRequest`] | [`LeaveReply`] |
+//! | `GET /v1/leave` | [`HandOver`] |
+//! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
+//! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
 //! | `GET /v1/doctor` | [`Doctor`] |
 //! | `GET /v1/check?blobs` | [`Check`] |
 //! | `POST /v1/compact` | [`Compacted`] |
@@ -70,6 +71,7 @@ pub mod history;
 pub mod index;
 pub mod json;
 pub mod lab;
+pub mod leave;
 pub mod member;
 pub mod overlay;
 pub mod paths;
@@ -111,9 +113,10 @@ pub use history::{
 };
 pub use index::{Endpoint, Index};
 pub use lab::LabCut;
-pub use member::{Member, MemberState, Members, Via};
+pub use leave::{HandOver, LeaveReply, LeaveRequest};
+pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, Removal, Via};
 pub use overlay::{
-    InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, LeaveReply, Overlay,
+    InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Overlay, StopReply,
     StopRequest, Through,
 };
 pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};

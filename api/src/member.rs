@@ -8,8 +8,11 @@ use std::fmt;
 /// `GET /v1/members`: this daemon first, then by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Members {
-    /// All members, also those that are down or have left.
+    /// All members, online or not.
     pub members: Vec<Member>,
+    /// With `all=true`, the nodes that are no longer members, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<FormerMember>,
     /// What makes the list doubtful: `offline` if this machine seems to be cut off, `silent` if either it is or the members
     /// that do not answer are gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -17,6 +20,47 @@ pub struct Members {
     /// The measured part of this daemon's pings to live members that fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_loss: Option<f64>,
+}
+
+/// The query of `GET /v1/members`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MembersQuery {
+    /// List the former members too.
+    #[serde(default)]
+    pub all: bool,
+}
+
+/// A node that is no longer a member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerMember {
+    /// Its last name.
+    pub name: String,
+    /// The node.
+    pub id: NodeId,
+    /// Why it is no member.
+    pub removal: Removal,
+    /// Since when, by the clock of the removal's signer.
+    pub at_unix_ms: u64,
+}
+
+/// Why a node is no longer a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Removal {
+    /// It has left.
+    Left,
+    /// It was evicted, or the admin behind its grant was.
+    Evicted,
+    /// It was a guest, and its grant has ended.
+    Expired,
+}
+
+/// As in JSON.
+impl fmt::Display for Removal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
 }
 
 /// A member's state.
@@ -65,6 +109,9 @@ pub struct Member {
     /// Down by its silence alone, because no other member could check it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
+    /// For how long it has been down or stopped while this daemon ran, summed over this daemon's restarts; absent if it is online.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline_ms: Option<u64>,
     /// What it reports to be wrong with itself, such as `disk_full`; null if nothing is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,

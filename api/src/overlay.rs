@@ -130,9 +130,9 @@ pub struct StopRequest {
     pub restart: bool,
 }
 
-/// `POST /v1/leave` and `POST /v1/stop`: answered before the daemon ends.
+/// `POST /v1/stop`: answered before the daemon ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaveReply {
+pub struct StopReply {
     /// The member's name.
     pub name: String,
     /// The process. After a restart it is the same one.

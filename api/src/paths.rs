@@ -39,9 +39,9 @@ pub const INIT: &str = "/v1/init";
 pub const INVITE: &str = "/v1/invite";
 /// `POST`: [`JoinReply`](crate::JoinReply).
 pub const JOIN: &str = "/v1/join";
-/// `POST`: [`LeaveReply`](crate::LeaveReply).
+/// `GET`: [`HandOver`](crate::HandOver). `POST`: [`LeaveReply`](crate::LeaveReply).
 pub const LEAVE: &str = "/v1/leave";
-/// `POST`: [`LeaveReply`](crate::LeaveReply).
+/// `POST`: [`StopReply`](crate::StopReply).
 pub const STOP: &str = "/v1/stop";
 /// `GET`: [`Doctor`](crate::Doctor).
 pub const DOCTOR: &str = "/v1/doctor";

@@ -1,6 +1,6 @@
 //! Processes: whether others run, how to end them, and the signals that end this one.
 
-use chinwag_api::{Failure, Kind, LeaveReply};
+use chinwag_api::{Failure, Kind, StopReply};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{self, SignalKind};
@@ -12,7 +12,7 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// `timeout` if it runs on.
-pub(crate) async fn ended(daemon: &LeaveReply) -> Result<(), Failure> {
+pub(crate) async fn ended(daemon: &StopReply) -> Result<(), Failure> {
     let begun = Instant::now();
     while !is_gone(daemon.pid) {
         if begun.elapsed() > END_WITHIN {

@@ -254,6 +254,7 @@ async fn members_are_sorted_and_cannot_steer_the_terminal() {
         ..member("gamma", MemberState::Suspect)
     };
     let members = Members {
+        former: vec![],
         members: vec![
             suspect,
             member("zoe\u{1b}[31m", MemberState::Alive),
@@ -285,6 +286,7 @@ async fn members_show_the_address_in_use_and_trouble_elsewhere() {
     let in_use = Some("/ip4/192.168.1.5/tcp/7171".parse().unwrap());
     let offline = "this machine seems to be offline: no member has answered for 12.0 s";
     let members = Members {
+        former: vec![],
         members: vec![
             member("beta", MemberState::Alive),
             Member { address: in_use, health: Some("disk_full".into()), ..member("cy", MemberState::Alive) },
@@ -305,6 +307,7 @@ cy      alive  disk full  –    1    –      –       –  9c1f a07e  192.168
 async fn members_are_chosen_by_state_and_tag() {
     let tags = |tags: &[(&str, &str)]| tags.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
     let members = Members {
+        former: vec![],
         members: vec![
             Member { tags: tags(&[("role", "db"), ("zone", "a")]), ..member("beta", MemberState::Alive) },
             Member {
@@ -348,6 +351,7 @@ async fn one_living_member_is_the_first() {
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
         let members = [("gamma", MemberState::Alive), ("beta", MemberState::Alive), ("alpha", state)];
         Says::yes(&Members {
+            former: vec![],
             members: members.map(|(name, state)| member(name, state)).to_vec(),
             problems: is_gone.then(|| offline.clone()).into_iter().collect(),
             probe_loss: None,

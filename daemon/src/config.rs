@@ -71,6 +71,9 @@ pub struct DaemonArgs {
     /// another one [default: none]
     #[arg(long, value_name = "PLACE", env = "CHINWAG_MEET")]
     pub meet: Option<Meet>,
+    /// On TERM or Ctrl-C, leave the overlay for good, as `chinwag leave` does: for a container without a volume
+    #[arg(long, env = "CHINWAG_LEAVE_ON_TERMINATE")]
+    pub leave_on_terminate: bool,
     /// Keep this much history for members that are away; a member that lacks more gets whole values [default: 32MiB]
     #[arg(long, value_name = "BYTES", env = "CHINWAG_HISTORY_MAX", value_parser = amount::history_max)]
     pub history_max: Option<usize>,
@@ -311,6 +314,8 @@ pub struct Config {
     pub meet: Option<Meet>,
     /// Take a snapshot of all keys once a day.
     pub snapshots: bool,
+    /// Leave the overlay for good when the process is terminated.
+    pub leave_on_terminate: bool,
     /// Bytes of the log of writes that are kept for members that lack them.
     pub history_max: usize,
     /// Writes between two checkpoints of the state.
@@ -343,6 +348,7 @@ impl Config {
             port_mapping: true,
             meet: None,
             snapshots: true,
+            leave_on_terminate: false,
             history_max: gossip.log_bytes_max,
             checkpoint_every: gossip.checkpoint_rows,
             runtime_dir: None,
@@ -389,6 +395,7 @@ impl Config {
             snapshots: args
                 .snapshots
                 .map_or(file.snapshots.unwrap_or(true), |snapshots| snapshots == Switch::On),
+            leave_on_terminate: args.leave_on_terminate || file.leave_on_terminate.unwrap_or(false),
             history_max: args.history_max.or(file.history_max).unwrap_or(default.history_max),
             checkpoint_every: args
                 .checkpoint_every
@@ -461,6 +468,7 @@ pub(crate) struct File {
     port_mapping: Option<bool>,
     meet: Option<Meet>,
     snapshots: Option<bool>,
+    leave_on_terminate: Option<bool>,
     #[serde(default, deserialize_with = "amount::history_max_in_file")]
     history_max: Option<usize>,
     #[serde(default, deserialize_with = "amount::checkpoint_every_in_file")]

@@ -35,6 +35,8 @@ const LISTEN_WITHIN: Duration = Duration::from_secs(2);
 const REPLY_WITHIN: Duration = Duration::from_millis(250);
 /// How long the owners of a record have to answer a program that embeds the daemon.
 const DHT_WITHIN: Duration = Duration::from_secs(10);
+/// Time for the hand-over on TERM. With the confirmation it stays within the ten seconds after which Docker kills a container.
+const TERM_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the runtime directory is read for daemons of the same overlay.
 const DISCOVER_EVERY: Duration = Duration::from_secs(5);
 
@@ -346,10 +348,36 @@ impl Handle {
 
     /// Says goodbye to the other members, closes the store and returns. The node stays a member.
     pub async fn stop(self) {
-        self.end(Ending::Stop).await;
+        // If a client has made it leave and the archive fails, the next start reports that it has left.
+        let _ = self.end(Ending::Stop).await;
     }
 
-    pub(crate) async fn end(mut self, ending: Ending) {
+    /// Hands over what only this node has, leaves the overlay for good, erases the key, and stops.
+    ///
+    /// # Errors
+    /// If the hand-over fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
+    pub async fn leave(self, timeout: Duration) -> Result<(), Failure> {
+        let left = crate::leave::leave(&self.shared, false, Some(timeout)).await.map(drop);
+        let ended = self.end(Ending::Stop).await;
+        left.and(ended)
+    }
+
+    /// Leaves the overlay if the settings ask for that on TERM. A failure is logged, and the node stays a member.
+    pub(crate) async fn leave_on_terminate(&self) {
+        if self.shared.config.leave_on_terminate
+            && let Ok(engine) = self.shared.running().await
+            && engine.papers.is_some()
+            && let Err(why) = crate::leave::leave(&self.shared, false, Some(TERM_HAND_OVER_TIMEOUT)).await
+        {
+            let why = format!("{}: {}", why.message, why.because.join("; "));
+            let row =
+                crate::observe::Row::new(chinwag_api::event::Level::Warn, "leave.failed").with("why", why);
+            let _ = engine.send(Command::Tell(row));
+        }
+    }
+
+    /// Ends the daemon. It fails only if the daemon has left its overlay and its data can't be archived.
+    pub(crate) async fn end(mut self, ending: Ending) -> Result<(), Failure> {
         for task in std::mem::take(&mut self.tasks) {
             task.abort();
         }
@@ -358,13 +386,18 @@ impl Handle {
             claim.withdraw();
         }
         let engine = self.shared.engine.write().await.take();
-        if let Some(engine) = engine {
-            engine.end(ending).await;
+        let mut left = None;
+        if let Some(engine) = engine
+            && engine.end(ending).await == Stopped::Asked(Ending::Leave)
+        {
+            left = Some(engine.keypair.id());
         }
         self.shared.history.save();
+        let archived = left.map_or(Ok(()), |id| self.shared.home.archive(id));
         // An API connection that is still open keeps `shared`, but neither the name nor the home.
         lock(&self.shared.claim).take();
         self.shared.home.release();
+        archived
     }
 }
 

@@ -82,6 +82,8 @@ pub enum Ending {
     Stop,
     /// As [`Ending::Stop`], and then start again.
     Restart,
+    /// It has left its overlay. Its key is erased and its data moved to an archive.
+    Leave,
 }
 
 /// Why the driver stopped.
@@ -131,6 +133,7 @@ pub(crate) struct Turn {
     was_stalled: bool,
     /// When it last stopped taking frames.
     frames_ended: Moment,
+    has_left: bool,
     departed: bool,
     ending: Ending,
     stop_by: Option<Moment>,
@@ -188,6 +191,10 @@ impl Driver {
             self.observer.follow(clock::wall, self.node.gossip());
             if let Some(why) = self.turn.failed.take() {
                 return self.stop(Stopped::Failed(why)).await;
+            }
+            if self.turn.has_left {
+                self.end(Ending::Leave);
+                self.turn.ending = Ending::Leave;
             }
             if self.turn.departed || self.turn.stop_by.is_some_and(|by| by <= now) {
                 let ending = self.turn.ending;
@@ -615,6 +622,8 @@ impl Driver {
             Output::PersistRecords { batch, changes } => self.records.commit(batch, changes),
             Output::LoadBlob { load, id } => self.records.load(load, id),
             Output::Reply { request, reply } => {
+                // Also if the client is gone: the leave has taken effect.
+                self.turn.has_left |= matches!(reply, Reply::Left(Ok(_)));
                 if let Some(client) = self.turn.replies.remove(&request) {
                     // A send fails when the client is gone, which is its own affair.
                     let _ = client.send(reply);

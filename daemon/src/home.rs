@@ -14,6 +14,7 @@
 //! | `door.redb` | blobs received through the open door | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
+//! | `left-*` | the data of a member that has left its overlay | 0700 |
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
 //! | `name` | the name that the daemon was last started with by a flag, if any | 0600 |
@@ -26,7 +27,7 @@ use crate::lock;
 use crate::storage::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::codec;
-use chinwag_base::{Grant, Keypair, Name, OverlayId, OverlayName, Role, RootCode};
+use chinwag_base::{Grant, Keypair, Name, NodeId, OverlayId, OverlayName, Role, RootCode};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};
@@ -41,6 +42,9 @@ const ENDING_MAX: Duration = Duration::from_millis(400);
 const PAPERS_BYTES_MAX: u64 = 64 * 1024;
 /// The version of `overlay.toml`.
 const PAPERS_FORMAT: u64 = 2;
+
+/// The data of a member, which moves to an archive when it leaves.
+const ARCHIVED: [&str; 5] = ["store.redb", "store.journal", "records.redb", "history", "snapshots"];
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -339,6 +343,36 @@ impl Home {
     /// The path of the members and the roll.
     pub(crate) fn members_path(&self) -> PathBuf {
         self.dir.join("members")
+    }
+
+    /// The directory to which [`Home::archive`] moves the data of the member `id`.
+    pub(crate) fn archive_path(&self, id: NodeId) -> PathBuf {
+        self.dir.join(format!("left-{}", crate::names::suffix(&id)))
+    }
+
+    /// Moves the data of the member `id`, which has left its overlay, to a directory of its own, and erases its key. The next start
+    /// is that of a new node. The store must be closed.
+    ///
+    /// # Errors
+    /// If a file can't be moved or removed. The next start is then that of a member that has left, which can leave again.
+    pub(crate) fn archive(&self, id: NodeId) -> Result<(), Failure> {
+        let mut archive = self.archive_path(id);
+        // After an interrupted attempt, the new empty store must not replace the archived one.
+        while archive.exists() {
+            archive.push("again");
+        }
+        DirBuilder::new().mode(0o700).create(&archive).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
+        })?;
+        let exists = |file: &&str| self.dir.join(file).exists();
+        for file in ARCHIVED.into_iter().filter(exists) {
+            self.rename(&self.dir.join(file), &archive.join(file))?;
+        }
+        // The grant goes before the key: a key without a grant is a node on its own, but a grant without its key can't start.
+        ["port", "overlay.toml", "identity.key", "members"]
+            .into_iter()
+            .filter(exists)
+            .try_for_each(|file| self.remove(file))
     }
 
     /// The path of the history.

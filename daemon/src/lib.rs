@@ -42,6 +42,7 @@ mod inviting;
 mod join;
 mod kad;
 mod latest;
+mod leave;
 mod listeners;
 pub mod log;
 mod members_file;

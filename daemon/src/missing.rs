@@ -58,7 +58,11 @@ pub(crate) fn while_running(home: &Home, is_member: bool) -> Option<Trouble> {
         ),
         (home.dir().join("identity.key"), "this node's identity is lost", RESTORE),
     ];
-    let papers = is_member.then(|| (home.dir().join("overlay.toml"), "the membership is lost", RESTORE));
+    let papers = [
+        (home.dir().join("overlay.toml"), "the membership is lost", RESTORE),
+        (home.members_path(), "the members and evictions are lost here", RESTORE),
+    ];
+    let papers = papers.into_iter().filter(|_| is_member);
     let (path, lost, hint) = files.into_iter().chain(papers).find(|(path, ..)| is_lost(path))?;
     trouble(&format!("{} was deleted or emptied", path.display()), lost, hint)
 }

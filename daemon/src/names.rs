@@ -57,7 +57,7 @@ impl Names {
 }
 
 /// The end of a node's id, by which its label ends where names clash.
-fn suffix(id: &NodeId) -> String {
+pub(crate) fn suffix(id: &NodeId) -> String {
     let text = id.to_string();
     text[text.len() - SUFFIX_CHARS..].to_owned()
 }

@@ -120,7 +120,7 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     runtime.shutdown_timeout(Duration::from_millis(200));
     match result? {
         Ending::Restart => Err(start_again(program)),
-        Ending::Stop => Ok(()),
+        Ending::Stop | Ending::Leave => Ok(()),
     }
 }
 
@@ -160,7 +160,10 @@ async fn serve(
     announce(&daemon).await;
     let stopped = tokio::select! {
         stopped = daemon.stopped() => stopped,
-        _ = stop.recv() => Ok(Ending::Stop),
+        _ = stop.recv() => {
+            daemon.leave_on_terminate().await;
+            Ok(Ending::Stop)
+        }
         () = attend(&daemon) => Ok(Ending::Stop),
         () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(Ending::Stop),
     };
@@ -168,10 +171,10 @@ async fn serve(
     match ending {
         // A manager that heard of a stop would end the process that starts again.
         Ending::Restart => service::reloading(),
-        Ending::Stop => service::stopping(),
+        Ending::Stop | Ending::Leave => service::stopping(),
     }
     tokio::select! {
-        () = daemon.end(ending) => stopped,
+        ended = daemon.end(ending) => ended.and(stopped),
         // A second signal ends the process at once.
         _ = stop.recv() => stopped.map(|_| Ending::Stop),
     }

@@ -66,6 +66,7 @@ fn waiting(running: &Config, read: &Config, log_format: bool) -> Vec<&'static st
         ("relay", running.relay != read.relay),
         ("port_mapping", running.port_mapping != read.port_mapping),
         ("meet", running.meet != read.meet),
+        ("leave_on_terminate", running.leave_on_terminate != read.leave_on_terminate),
         ("snapshots", running.snapshots != read.snapshots),
         ("history_max", running.history_max != read.history_max),
         ("checkpoint_every", running.checkpoint_every != read.checkpoint_every),

@@ -234,6 +234,9 @@ pub enum WriteError {
         /// Number of waiting clients.
         waiting: usize,
     },
+    /// The node is handing its data over in order to leave the overlay.
+    #[error("this node is leaving its overlay")]
+    Leaving,
     /// Too many operations in one request.
     #[error("{ops} operations in one request; at most {max} are taken")]
     TooManyOps {

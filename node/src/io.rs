@@ -1,6 +1,7 @@
 //! Inputs and outputs of a node.
 
 use crate::event::Event;
+use crate::leave::{LeaveError, Left};
 use chinwag_base::{Address, Lane, Moment, NodeId, Notice, RequestId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -80,6 +81,16 @@ pub enum Input {
         token: Vec<Dot>,
         /// Latest time of the reply.
         until: Moment,
+    },
+    /// A client asks this node to hand its data over and leave the overlay for good. Local writes are refused meanwhile. Answered by
+    /// [`Reply::Left`]; after a success the driver stops the node and erases its key.
+    Leave {
+        /// Request id, repeated in the reply.
+        request: RequestId,
+        /// Leave even if the hand-over fails, or no peer confirms the leave.
+        force: bool,
+        /// Latest end of the hand-over; with `None` it lasts as long as it makes progress.
+        until: Option<Moment>,
     },
     /// The client disconnected, whichever core has its request.
     Cancel {
@@ -208,6 +219,8 @@ pub enum Output {
 pub enum Reply {
     /// Whether the awaited write became visible in time; `None` if too many clients wait.
     Visible(Option<bool>),
+    /// Whether this node has left.
+    Left(Result<Left, LeaveError>),
     /// Of the membership.
     Membership(chinwag_membership::Reply),
     /// Of the replicated state.

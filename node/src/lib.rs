@@ -15,11 +15,13 @@
 mod event;
 mod io;
 pub mod lanes;
+mod leave;
 mod node;
 pub mod wire;
 
 pub use event::{Event, FrameFault};
 pub use io::{Config, Identity, Input, Output, Recovered, Reply};
+pub use leave::{LeaveError, Left, SoleCopies};
 pub use node::Node;
 
 #[cfg(test)]

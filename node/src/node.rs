@@ -2,6 +2,7 @@
 
 use crate::event::{Event, FrameFault};
 use crate::io::{Config, Identity, Input, Output, Recovered, Reply};
+use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::{BAD_FRAMES_MAX, WAITS_MAX};
 use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Role, WallTime};
@@ -26,6 +27,10 @@ pub struct Node {
     hope_until: Option<Moment>,
     /// Undecodable and forged frames per peer, since it connected.
     bad_frames: BTreeMap<NodeId, u32>,
+    /// The running request to leave.
+    leave: Option<Leave>,
+    /// Whether gossip was last told that the member list is complete.
+    knows_all_members: bool,
     overlay: OverlayId,
     verifier: Verifier,
     /// Until [`Node::recover`]: the connected peers. `gossip` is empty so long, and must not meet them.
@@ -72,6 +77,8 @@ impl Node {
             clock: Digest::default(),
             hope_until,
             bad_frames: BTreeMap::new(),
+            leave: None,
+            knows_all_members: true,
             overlay,
             verifier: config.verifier,
             waiting: None,
@@ -166,7 +173,23 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
             }
             Input::Await { request, token, until } => self.begin_await(request, token, until),
+            Input::Leave { request, .. } if self.leave.is_some() => {
+                self.outputs
+                    .push_back(Output::Reply { request, reply: Reply::Left(Err(LeaveError::InProgress)) });
+            }
+            Input::Leave { request, force, until } => {
+                self.set_leave(now, Some(Leave::new(request, force, until, now)))
+            }
+            Input::Gossip(chinwag_gossip::Input::Write { request, .. })
+                if self.leave.is_some() || self.has_sent_leave() =>
+            {
+                let refusal = chinwag_gossip::Reply::Written(Err(chinwag_gossip::WriteError::Leaving));
+                self.outputs.push_back(Output::Reply { request, reply: Reply::Gossip(refusal) });
+            }
             Input::Cancel { request } => {
+                if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
+                    self.set_leave(now, None);
+                }
                 self.awaits.remove(&request);
                 self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
@@ -176,6 +199,7 @@ impl Core for Node {
             Input::Dht(input) => self.dht.handle(now, input),
         }
         self.drain(now);
+        self.advance_leave(now);
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -185,7 +209,11 @@ impl Core for Node {
     fn next_deadline(&self) -> Option<Moment> {
         let awaits = self.awaits.values().map(|a| a.until).min();
         let cores = [self.membership.next_deadline(), self.gossip.next_deadline(), self.dht.next_deadline()];
-        cores.into_iter().chain([awaits, self.hope_until]).flatten().min()
+        cores
+            .into_iter()
+            .chain([self.leave.as_ref().map(Leave::deadline), awaits, self.hope_until])
+            .flatten()
+            .min()
     }
 }
 
@@ -203,6 +231,45 @@ impl Node {
     /// The DHT core.
     pub fn dht(&self) -> &Dht {
         &self.dht
+    }
+
+    /// The data that no other member is known to have. Until this node is leaving, that includes all its records.
+    pub fn sole_copies(&self) -> SoleCopies {
+        SoleCopies::of(&self.gossip, &self.dht)
+    }
+
+    fn set_leave(&mut self, now: Moment, leave: Option<Leave>) {
+        self.membership.handle(now, chinwag_membership::Input::Leaving(leave.is_some()));
+        self.dht.handle(now, chinwag_dht::Input::Leaving(leave.is_some()));
+        self.leave = leave;
+    }
+
+    fn advance_leave(&mut self, now: Moment) {
+        let Some(leave) = &mut self.leave else { return };
+        let request = leave.request();
+        let signed = || self.membership.sign_leave(self.gossip.wall());
+        match leave.advance(now, &self.membership, &self.gossip, &self.dht) {
+            Step::Wait => return,
+            Step::Send => self.membership.handle(now, chinwag_membership::Input::Leave(signed())),
+            Step::Finish(result) => {
+                if let Ok(Left { is_confirmed: false, .. }) = result {
+                    self.membership.handle(now, chinwag_membership::Input::Notices(vec![signed()]));
+                }
+                // After a success, peers that ask must still learn that this node is leaving.
+                match result {
+                    Ok(_) => self.leave = None,
+                    Err(_) => self.set_leave(now, None),
+                }
+                self.outputs.push_back(Output::Reply { request, reply: Reply::Left(result) });
+            }
+        }
+        self.drain(now);
+    }
+
+    /// Whether this node has sent its leave. A peer must not count on its copy of anything from then on.
+    fn has_sent_leave(&self) -> bool {
+        self.leave.as_ref().is_some_and(Leave::is_sent)
+            || self.membership.roll().leave(&self.membership.me()).is_some()
     }
 
     fn frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
@@ -289,6 +356,9 @@ impl Node {
                 self.membership_output(output);
             }
             self.pass_changed_members(now);
+            if self.knows_all_members != self.membership.knows_all_members() {
+                self.pass_members(now);
+            }
             while let Some(output) = self.gossip.poll_output() {
                 quiet = false;
                 self.gossip_output(output);
@@ -325,6 +395,7 @@ impl Node {
     fn gossip_output(&mut self, output: chinwag_gossip::Output) {
         use chinwag_gossip::Output as From;
         let output = match output {
+            From::Send { .. } if self.has_sent_leave() => return,
             From::Send { to, lane, message } => {
                 let (slot, bytes) = (wire::GOSSIP_SLOT, wire::encode(&Frame::Gossip(message)));
                 let frames = to.into_iter().map(|to| Output::Send { to, lane, slot, bytes: bytes.clone() });
@@ -342,6 +413,9 @@ impl Node {
 
     fn dht_output(&mut self, now: Moment, output: chinwag_dht::Output) {
         use chinwag_dht::Output as From;
+        if matches!(output, From::Send { .. }) && self.has_sent_leave() {
+            return;
+        }
         self.outputs.push_back(match output {
             From::Reach { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::Wanted { peer });
@@ -359,7 +433,11 @@ impl Node {
         self.membership.take_changed();
         let told = self.membership.members(now).map(|member| self.tell_of(member));
         let (members, owners): (Vec<_>, Vec<_>) = told.unzip();
+        self.knows_all_members = self.membership.knows_all_members();
+        // In this order, so that gossip never takes a partial list for complete.
+        self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
         self.gossip.handle(now, chinwag_gossip::Input::Members { members });
+        self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
         self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
     }
 

@@ -36,18 +36,6 @@ async fn a_terminated_member_is_known_to_be_stopped_and_may_return() {
 }
 
 #[tokio::test]
-async fn leave_ends_the_daemon_and_tells_the_others() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
-    let told = ground.type_in("-n beta leave").await.exits(0);
-    assert!(told.out.starts_with("✓ beta has left and ended after "), "{told:?}");
-    assert_eq!(beta.ended().await.code(), Some(0));
-    is_seen_to_stop("beta", &[&alpha]).await;
-    // Two names less to choose from.
-    ground.type_in("status").await.exits(0);
-}
-
-#[tokio::test]
 async fn a_daemon_ends_with_the_program_that_started_it() {
     let ground = Ground::new();
     let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;

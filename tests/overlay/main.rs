@@ -46,6 +46,7 @@ mod live;
 mod load;
 mod namespace;
 mod operating;
+mod removal;
 mod requests;
 mod service;
 mod settings;

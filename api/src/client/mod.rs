@@ -19,7 +19,7 @@ use crate::failure::{Failure, Kind};
 use crate::history::{History, HistoryQuery, Writes, WritesQuery};
 use crate::member::Members;
 use crate::overlay::{
-    InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, LeaveReply, StopRequest,
+    InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, StopReply, StopRequest,
 };
 use crate::paths;
 use crate::reach::Reach;
@@ -196,19 +196,38 @@ impl Client {
         self.post(paths::JOIN, request, self.patience(request.timeout_ms)).await
     }
 
-    /// Makes the daemon leave its overlay gracefully and end. It answers before it is gone.
+    /// Makes the daemon hand its data over, leave its overlay for good and end. It answers before it is gone. Dropping the future
+    /// cancels the hand-over.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
-    pub async fn leave(&self) -> Result<LeaveReply, Failure> {
-        self.post(paths::LEAVE, &serde_json::Map::new(), self.timeout).await
+    /// `refused` or `timeout` if the hand-over fails; the daemon goes on as a member then.
+    pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
+        // The daemon ends a hand-over that makes no progress.
+        const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+        self.post(paths::LEAVE, &request, HAND_OVER_TIMEOUT).await
+    }
+
+    /// What a leave has still to hand over.
+    ///
+    /// # Errors
+    /// Why the daemon could not be asked.
+    pub async fn hand_over(&self) -> Result<crate::HandOver, Failure> {
+        self.get(paths::LEAVE, self.timeout).await
+    }
+
+    /// As [`Client::members`], with the former members.
+    ///
+    /// # Errors
+    /// Why the daemon could not be asked.
+    pub async fn all_members(&self) -> Result<Members, Failure> {
+        self.get(&format!("{}?all=true", paths::MEMBERS), self.timeout).await
     }
 
     /// Makes the daemon end, or start again, without leaving its overlay. It answers before it is gone.
     ///
     /// # Errors
     /// `refused` if a service manager runs it, or why it could not be asked.
-    pub async fn stop(&self, request: StopRequest) -> Result<LeaveReply, Failure> {
+    pub async fn stop(&self, request: StopRequest) -> Result<StopReply, Failure> {
         self.post(paths::STOP, &request, self.timeout).await
     }
 

@@ -1,9 +1,10 @@
+mod offline;
+
 use super::{Context, root};
 use crate::{End, complete, text};
 use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
-use std::io::{BufRead as _, IsTerminal as _};
 
 /// Put a member out of the overlay for good
 ///
@@ -17,7 +18,11 @@ use std::io::{BufRead as _, IsTerminal as _};
 pub(crate) struct EvictArgs {
     /// The name or the id of a member
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
-    member: String,
+    #[arg(required_unless_present = "offline_for")]
+    member: Option<String>,
+    /// Evict all members that have been down or stopped for this long, such as 30d. Only the time counts in which this daemon ran
+    #[arg(long, value_name = "TIME", value_parser = crate::time::duration, conflicts_with_all = ["member", "drop", "root"])]
+    offline_for: Option<std::time::Duration>,
     /// Don't ask
     #[arg(short, long)]
     yes: bool,
@@ -35,9 +40,13 @@ pub(crate) struct EvictArgs {
 
 impl EvictArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+        let Some(member) = self.member.clone() else {
+            let time = self.offline_for.expect("a time, because clap requires it without a member");
+            return offline::evict(context, time, self.yes, self.dry_run).await;
+        };
         let root = if self.root { Some(root::read_code(context)?) } else { None };
         let client = context.client()?;
-        let mut request = EvictRequest { member: self.member, root, renew: None, dry_run: true };
+        let mut request = EvictRequest { member, root, renew: None, dry_run: true };
         if self.dry_run || !self.yes || !self.drop.is_empty() {
             let mut plan = client.evict(&request).await?;
             if let Some(other) =
@@ -96,13 +105,10 @@ fn describe(plan: &Evicted) -> String {
 
 /// Only a person at a terminal is asked.
 fn ask(context: &mut Context, plan: &Evicted) -> Result<bool, End> {
-    if context.out.is_json() || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+    if !context.can_ask() {
         let message = format!("nothing was done: to evict {} can't be undone", printable(&plan.name));
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
     context.out.prose(&describe(plan))?;
-    context.out.prose(&format!("Evict {}? [y/N]", printable(&plan.name)))?;
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    Ok(context.confirm(&format!("Evict {}?", printable(&plan.name)))?)
 }

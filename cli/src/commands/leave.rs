@@ -1,26 +1,79 @@
-use super::{Context, stop};
+use super::{Context, progress};
 use crate::{End, process, text};
-use chinwag_api::Exit;
+use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest};
 use chinwag_base::key::printable;
+use indicatif::ProgressBar;
+use std::convert::Infallible;
+use std::time::Duration;
 
-/// Say goodbye to the overlay and end the daemon
+/// How often the progress of the hand-over is read.
+const POLL: Duration = Duration::from_millis(250);
+
+/// Leave the overlay for good, and end the daemon
 ///
-/// For a machine that stays away: the others count it as left, and keep no writes for its return. Its data stays, and
-/// `chinwag up` brings it back. For a pause there is `chinwag stop`.
+/// The daemon first hands over every write and DHT record that only this machine has; that needs another member that is online and
+/// may write. Then it erases its key and moves its copy of the data to a directory left-* in the data directory. Members that it
+/// has invited stay. To come back it needs a new invite. For a pause, however long, use `chinwag stop`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LeaveArgs {}
+pub(crate) struct LeaveArgs {
+    /// Leave even if the hand-over fails, or no other member is online
+    #[arg(long)]
+    force: bool,
+}
 
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let client = context.client()?;
-        let up = stop::up(context, &client.status().await?);
-        let reply = client.leave().await?;
-        process::ended(&reply).await?;
+        if client.hand_over().await?.is_last_admin {
+            context.out.prose(
+                "! This is the last admin. After it has left, only the root code can make another member an admin.",
+            )?;
+            if !self.force && context.can_ask() && !context.confirm("Leave?")? {
+                return Ok(Exit::No);
+            }
+        }
+        let bar = progress::of_message(context);
+        let reply = tokio::select! {
+            reply = client.leave(LeaveRequest { force: self.force }) => reply?,
+            never = show_progress(&client, &bar) => match never {},
+        };
+        bar.finish_and_clear();
+        process::ended(&chinwag_api::StopReply { name: reply.name.clone(), pid: reply.pid }).await?;
+        if reply.archive.with_file_name("identity.key").exists() {
+            let message = format!("{} has left, but could not erase its key", printable(&reply.name));
+            return Err(Failure::new(Kind::Storage, message)
+                .hint("read its log, start it, and leave again")
+                .into());
+        }
         if !context.out.json(&reply)? {
-            let took = text::time(context.started.elapsed());
-            context.out.done(&format!("{} has left and ended after {took}", printable(&reply.name)))?;
-            context.out.say(&format!("To bring it back: {up}"))?;
+            report(context, &reply)?;
         }
         Ok(Exit::Yes)
     }
+}
+
+async fn show_progress(client: &Client, bar: &ProgressBar) -> Infallible {
+    loop {
+        tokio::time::sleep(POLL).await;
+        if let Ok(HandOver { writes, records, .. }) = client.hand_over().await {
+            bar.set_message(format!("handing over {}", amount(writes, records)));
+            bar.tick();
+        }
+    }
+}
+
+fn amount(writes: u64, records: u64) -> String {
+    format!("{} and {}", text::count(writes, "write"), text::count(records, "DHT record"))
+}
+
+fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
+    let (name, took) = (printable(&reply.name), text::time(context.started.elapsed()));
+    context.out.done(&format!("{name} has left and ended after {took}"))?;
+    if reply.lost_writes + reply.lost_records > 0 {
+        context.out.say(&format!("! Not handed over: {}.", amount(reply.lost_writes, reply.lost_records)))?;
+    }
+    if !reply.confirmed {
+        context.out.say(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
+    }
+    context.out.say(&format!("Its key is erased. Its copy of the data is in {}", reply.archive.display()))
 }

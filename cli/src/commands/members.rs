@@ -19,6 +19,9 @@ pub(crate) struct MembersArgs {
     /// Show members with this tag only, for example role=db; may be repeated, and all must match
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<Tag>,
+    /// Show also the former members: those that have left, were evicted, or were guests
+    #[arg(long, conflicts_with_all = ["state", "tag", "first"])]
+    all: bool,
     /// Show also the ping timeout (RTO), the mean stall and the id of each member
     #[arg(long)]
     verbose: bool,
@@ -85,7 +88,8 @@ fn or_unknown(text: Option<String>) -> String {
 
 impl MembersArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let mut members = context.client()?.members().await?;
+        let client = context.client()?;
+        let mut members = if self.all { client.all_members().await? } else { client.members().await? };
         members.members.retain(|member| self.is_meant(member));
         if self.first {
             return first(context, members);
@@ -119,6 +123,17 @@ impl MembersArgs {
             Member { state: MemberState::Down, .. } => Some(Tone::Bad),
             Member { state: MemberState::Stopped, .. } => Some(Tone::Faint),
         })?;
+        if !members.former.is_empty() {
+            let columns = ["FORMER MEMBER", "WHY", "SINCE", "ID"].map(|name| (name, Side::Left));
+            let row = |m: &chinwag_api::FormerMember| {
+                let name = printable(&m.name).into_owned();
+                vec![name, m.removal.to_string(), crate::time::moment(m.at_unix_ms), m.id.to_string()]
+            };
+            context.out.line("")?;
+            context.out.table(&columns, &members.former.iter().map(row).collect::<Vec<_>>(), |_| {
+                Some(Tone::Faint)
+            })?;
+        }
         for note in members.members.iter().filter_map(note) {
             context.out.say(&note)?;
         }

@@ -71,6 +71,20 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Whether a person at a terminal can answer a question.
+    pub(crate) fn can_ask(&self) -> bool {
+        use std::io::IsTerminal as _;
+        !self.out.is_json() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    }
+
+    /// Asks a question to which the default answer is no.
+    pub(crate) fn confirm(&mut self, question: &str) -> std::io::Result<bool> {
+        self.out.prose(&format!("{question} [y/N]"))?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    }
+
     /// A client of the daemon that the flags choose, or of the default one.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         choose::daemon(&self.global, &self.runtime)

@@ -7,6 +7,7 @@ use std::io::IsTerminal as _;
 
 const BYTES: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left";
 const COUNT: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec}";
+const MESSAGE: &str = "{spinner} {msg}";
 const CELLS: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
 
 /// A bar for this many bytes on standard error, invisible where that is no terminal; a counter if the number is unknown.
@@ -17,6 +18,11 @@ pub(crate) fn of_bytes(context: &Context, bytes: Option<u64>) -> ProgressBar {
 /// A bar for cells that a member sends.
 pub(crate) fn of_cells(context: &Context, from: &str) -> ProgressBar {
     bar(context, Some(0), CELLS).with_message(printable(from).into_owned())
+}
+
+/// A spinner with a message.
+pub(crate) fn of_message(context: &Context) -> ProgressBar {
+    bar(context, None, MESSAGE)
 }
 
 fn bar(context: &Context, len: Option<u64>, template: &str) -> ProgressBar {
@@ -32,7 +38,7 @@ mod tests {
 
     #[test]
     fn every_template_is_one() {
-        for template in [BYTES, COUNT, CELLS] {
+        for template in [BYTES, COUNT, CELLS, MESSAGE] {
             assert!(ProgressStyle::with_template(template).is_ok(), "{template}");
         }
     }

@@ -1,6 +1,6 @@
 use super::Context;
 use crate::{End, choose, daemon, process, text};
-use chinwag_api::{Client, Exit, Failure, Kind, LeaveReply, Status, StopRequest};
+use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest};
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ async fn started(
     context: &Context,
     client: &Client,
     before: &Status,
-    reply: &LeaveReply,
+    reply: &StopReply,
     log: u64,
 ) -> Result<Status, Failure> {
     let begun = Instant::now();

@@ -73,6 +73,7 @@ fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
     Answers {
         status: serde_json::from_value::<Status>(status).unwrap(),
         members: Members {
+            former: vec![],
             members: serde_json::from_value(members.iter().enumerate().map(member).collect()).unwrap(),
             problems: vec![],
             probe_loss: None,

@@ -1,16 +1,17 @@
 //! Members, and the evidence for their state.
 
 use super::read::standings;
-use super::{Answered, Daemon, Reply, Segment};
+use super::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
 use crate::names;
 use crate::network::Path;
 use crate::observe::Observer;
 use axum::extract::State;
+use axum::http::Uri;
 use chinwag_api::{
-    Clue, ClueKind, Explained, Failure, Hindrance, Kind, Member, MemberState, Members, Problem, Reach,
-    ReachAnswer, ReachMember, Unheard, Via,
+    Clue, ClueKind, Explained, Failure, FormerMember, Hindrance, Kind, Member, MemberState, Members,
+    MembersQuery, Problem, Reach, ReachAnswer, ReachMember, Removal, Unheard, Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
@@ -19,7 +20,8 @@ use chinwag_node::{Node, Reply as Answer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub(super) async fn members(State(daemon): Daemon) -> Answered<Members> {
+pub(super) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members> {
+    let MembersQuery { all } = parse_query(&uri)?;
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
     let look = move |node: &Node, observer: &Observer, now: Moment| {
@@ -28,9 +30,38 @@ pub(super) async fn members(State(daemon): Daemon) -> Answered<Members> {
         let mut members: Vec<Member> = node.membership().members(now).map(shown).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
         let problems = silence(node, observer, now).into_iter().collect();
-        Members { members, problems, probe_loss: Some(node.membership().loss()) }
+        let former = if all { former(node.membership()) } else { Vec::new() };
+        Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
     Ok(Reply(engine.look(look).await?))
+}
+
+/// The nodes that a notice has removed, and the former members that are out without one of their own.
+fn former(membership: &chinwag_membership::Membership) -> Vec<FormerMember> {
+    let kind =
+        |removal: &chinwag_base::Eviction| if removal.is_leave() { Removal::Left } else { Removal::Evicted };
+    let roll = membership.roll();
+    let removed =
+        roll.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
+    let known = membership.former_records().filter_map(|record| {
+        let (removal, at) = match roll.grant(record.grant()) {
+            Ok(grant) => (Removal::Expired, grant.until()?),
+            Err(removal) => (kind(removal), removal.at()),
+        };
+        Some((record.id(), (&record.statement().name, removal, at)))
+    });
+    let by_id: BTreeMap<_, _> = known.chain(removed).filter(|(id, _)| !membership.is_member(id)).collect();
+    let mut former: Vec<FormerMember> = by_id
+        .into_iter()
+        .map(|(id, (name, removal, at))| FormerMember {
+            name: name.to_string(),
+            id,
+            removal,
+            at_unix_ms: at.unix_ms(),
+        })
+        .collect();
+    former.sort_by(|a, b| (&a.name, a.at_unix_ms).cmp(&(&b.name, b.at_unix_ms)));
+    former
 }
 
 /// What follows from the silence of all members on other machines: whether this one is offline.
@@ -88,6 +119,7 @@ fn member(
         is_self,
         state: state(m.state),
         unverified,
+        offline_ms: m.offline_for.map(|time| time.as_millis() as u64),
         health,
         phi: observed.then_some(m.phi),
         incarnation: m.incarnation.get(),

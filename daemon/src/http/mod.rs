@@ -88,7 +88,7 @@ fn router(shared: Arc<Shared>) -> Router {
         .route(paths::INIT, post(overlay::init))
         .route(paths::INVITE, post(overlay::invite))
         .route(paths::JOIN, post(overlay::join))
-        .route(paths::LEAVE, post(overlay::leave))
+        .route(paths::LEAVE, get(overlay::hand_over).post(overlay::leave))
         .route(paths::STOP, post(overlay::stop))
         .route(paths::DOCTOR, get(doctor::doctor))
         .route(paths::CHECK, get(store::check))

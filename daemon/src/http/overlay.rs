@@ -16,8 +16,8 @@ use crate::service;
 use crate::storage::Offer;
 use axum::extract::State;
 use chinwag_api::{
-    Failure, InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Kind, LeaveReply,
-    Overlay, StopRequest, Through,
+    Failure, HandOver, InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Kind,
+    LeaveReply, LeaveRequest, Overlay, StopReply, StopRequest, Through,
 };
 use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
@@ -103,6 +103,11 @@ pub(crate) async fn make_invite(
         return Err(Failure::new(Kind::NotAdmin, format!("this node's role in {} is {own}", papers.name))
             .because("only an admin can invite")
             .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
+    }
+    if !engine.door.roll().has_capacity() {
+        return Err(Failure::new(Kind::Refused, format!("{} can't take more members", papers.name))
+            .because("it has stored so many removals that those of further members might not fit")
+            .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
     }
     // An invite without an address leads nowhere.
     let mut addresses = daemon.addresses_opened().await;
@@ -238,11 +243,16 @@ async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn leave(State(daemon): Daemon) -> Answered<LeaveReply> {
-    Ok(Reply(end(&daemon, Ending::Stop)))
+pub(super) async fn leave(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {
+    let LeaveRequest { force } = parse(&body)?;
+    Ok(Reply(crate::leave::leave(&daemon, force, None).await?))
 }
 
-pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {
+pub(super) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
+    Ok(Reply(crate::leave::hand_over(&*daemon.running().await?).await?))
+}
+
+pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
     let StopRequest { restart } = parse(&body)?;
     let (verb, ending) = if restart { ("restart", Ending::Restart) } else { ("stop", Ending::Stop) };
     if let Some(command) = service::systemctl(verb) {
@@ -253,7 +263,7 @@ pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<LeaveRep
 }
 
 /// The reply goes out first: the process ends once the engine has.
-fn end(daemon: &Shared, ending: Ending) -> LeaveReply {
+fn end(daemon: &Shared, ending: Ending) -> StopReply {
     daemon.stop(Stopped::Asked(ending));
-    LeaveReply { name: daemon.name.to_string(), pid: std::process::id() }
+    StopReply { name: daemon.name.to_string(), pid: std::process::id() }
 }

@@ -292,6 +292,7 @@ pub(crate) fn write_failure(error: WriteError) -> Failure {
             OpError::Unmet { .. } => Kind::ConditionFailed,
             _ => Kind::TooLarge,
         },
+        WriteError::Leaving => Kind::Leaving,
         WriteError::Busy { .. } | WriteError::TooManyWaits { .. } | WriteError::RestartedTooOften => {
             Kind::Busy
         }

@@ -297,19 +297,21 @@ impl Check<'_> {
         self.works(format!("{label} restarted, {members} members agree again"), took, None)
     }
 
-    /// A graceful leave of the second, seen by all others.
+    /// A clean stop of the second, seen by all others.
     async fn leave(&mut self) -> Result<(), End> {
         let leaver = 1;
         let begun = Instant::now();
         let name = self.lab.children[leaver].name().to_owned();
-        self.lab.children[leaver].client()?.leave().await?;
-        self.until(&name, |state| state == MemberState::Stopped, "see that it left").await?;
+        self.lab.children[leaver].client()?.stop(chinwag_api::StopRequest::default()).await?;
+        self.until(&name, |state| state == MemberState::Stopped, "see that it stopped").await?;
         let took = begun.elapsed();
         if !self.lab.children[leaver].wait_until_ended(begun + STEP_TIMEOUT).await {
-            return Err(Failure::new(Kind::CheckFailed, format!("{name} left but did not end")).into());
+            return Err(
+                Failure::new(Kind::CheckFailed, format!("{name} said goodbye but did not end")).into()
+            );
         }
         clean(&self.lab.children[leaver])?;
-        self.works(format!("{name} left gracefully, seen by all"), took, Some(LEAVE_BUDGET))
+        self.works(format!("{name} stopped cleanly, seen by all"), took, Some(LEAVE_BUDGET))
     }
 
     async fn stop(&mut self) -> Result<(), End> {

@@ -1,0 +1,41 @@
+//! Leaving an overlay for good.
+
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// `POST /v1/leave`: hands over what only this machine has, leaves the overlay, erases the key and ends the daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeaveRequest {
+    /// Leave even if the hand-over fails, or no other member confirms the leave.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// The reply to a [`LeaveRequest`], sent before the daemon ends.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaveReply {
+    /// The member's name.
+    pub name: String,
+    /// The process.
+    pub pid: u32,
+    /// Whether another member has stored the leave. If not, the others count this member until an admin evicts it.
+    pub confirmed: bool,
+    /// Writes that were not handed over; 0 without `force`.
+    pub lost_writes: u64,
+    /// DHT records that were not handed over; 0 without `force`.
+    pub lost_records: u64,
+    /// The directory to which the daemon moves this machine's copy of the data.
+    pub archive: PathBuf,
+}
+
+/// `GET /v1/leave`: what a leave has still to hand over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandOver {
+    /// Writes that no other member is known to have.
+    pub writes: u64,
+    /// DHT records that no other member has confirmed to hold; all records until a leave is running.
+    pub records: u64,
+    /// Whether other members remain, and none of them is an admin.
+    pub is_last_admin: bool,
+}

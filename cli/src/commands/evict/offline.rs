@@ -1,0 +1,58 @@
+//! `chinwag evict --offline-for`: removes the members that have been offline for long.
+
+use crate::commands::Context;
+use crate::{End, text, time};
+use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member};
+use chinwag_base::key::printable;
+use std::time::Duration;
+
+pub(super) async fn evict(
+    context: &mut Context,
+    offline_for: Duration,
+    yes: bool,
+    dry_run: bool,
+) -> Result<Exit, End> {
+    let client = context.client()?;
+    let members = client.members().await?.members;
+    let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= time::to_ms(offline_for));
+    let due: Vec<&Member> = members.iter().filter(is_due).collect();
+    if due.is_empty() {
+        context.out.say(&format!("no member has been offline for {}", text::time(offline_for)))?;
+        return Ok(Exit::Yes);
+    }
+    if !members.iter().any(|member| !member.is_self && member.offline_ms.is_none()) {
+        let failure = Failure::new(Kind::Refused, "nothing was done: no other member is online")
+            .because("this machine may be the one that is cut off")
+            .hint("evict members by name; chinwag members lists them");
+        return Err(failure.into());
+    }
+    for member in &due {
+        let time = text::time_ms(member.offline_ms.unwrap_or_default() as f64);
+        context.out.say(&format!("{} has been offline for {time}", printable(&member.name)))?;
+    }
+    if !yes && !dry_run {
+        if !context.can_ask() {
+            let failure = Failure::new(Kind::Refused, "nothing was done: an eviction can't be undone");
+            return Err(failure.hint("repeat the command with --yes").into());
+        }
+        if !context.confirm(&format!("Evict {}?", text::count(due.len() as u64, "member")))? {
+            return Ok(Exit::No);
+        }
+    }
+    let mut exit = Exit::Yes;
+    for member in due {
+        let request = EvictRequest { member: member.id.to_string(), root: None, renew: None, dry_run };
+        match client.evict(&request).await {
+            Ok(evicted) => {
+                if !context.out.json(&evicted)? && !dry_run {
+                    context.out.done(&format!("{} is out", printable(&evicted.name)))?;
+                }
+            }
+            Err(failure) => {
+                context.out.failure(&failure)?;
+                exit = failure.exit();
+            }
+        }
+    }
+    Ok(exit)
+}

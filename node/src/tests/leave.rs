@@ -1,0 +1,103 @@
+//! Leaving for good: the hand-over, and the reasons to refuse it.
+
+use super::*;
+use crate::{LeaveError, Left, SoleCopies};
+
+const S: Duration = Duration::from_secs(1);
+const LEAVE: RequestId = RequestId(77);
+const CLEAN: Result<Left, LeaveError> =
+    Ok(Left { is_confirmed: true, lost: SoleCopies { writes: 0, records: 0 } });
+
+impl World {
+    fn leave(&mut self, id: NodeId, force: bool) {
+        self.give(id, Input::Leave { request: LEAVE, force, until: None });
+    }
+
+    fn left(&mut self, id: NodeId) -> Result<Left, LeaveError> {
+        match self.replies.remove(&(id, LEAVE)) {
+            Some(Reply::Left(result)) => result,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn shut_down(&mut self, id: NodeId, peer: NodeId) {
+        self.give(id, Membership::Stop);
+        self.run(S);
+        self.hosts.stop(self.hosts.host_of(&id).unwrap());
+        self.links.clear();
+        self.give(peer, Input::Disconnected { peer: id, reason: Lost::Closed });
+    }
+
+    fn has(&self, id: NodeId, key: &str) -> bool {
+        self.node(id).gossip().replica().get(&key.parse().unwrap()).is_some()
+    }
+}
+
+#[test]
+fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
+    let mut world = World::new();
+    let (old, new) = (world.join(1), world.join(2));
+    world.write(old, 1, set("k", "v"), Wait::Local);
+    world.connect(old, new);
+    world.run(LATENCY);
+    assert!(!world.has(new, "k"));
+    world.leave(old, false);
+    world.write(old, 2, set("late", "v"), Wait::Local);
+    world.run(3 * S);
+    assert_eq!(world.left(old), CLEAN);
+    assert!(world.has(new, "k") && !world.node(new).membership().is_member(&old));
+    let refusal = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::Leaving)));
+    assert_eq!(world.replies[&(old, RequestId(2))], refusal);
+}
+
+#[test]
+fn a_leave_is_refused_while_the_others_are_off_unless_it_is_forced() {
+    let (mut world, a, b) = pair();
+    world.shut_down(b, a);
+    world.write(a, 1, set("k", "v"), Wait::Local);
+    world.leave(a, false);
+    let lost = SoleCopies { writes: 1, records: 0 };
+    assert_eq!(world.left(a), Err(LeaveError::NoSuccessor(lost)));
+    world.write(a, 2, set("k", "still a member"), Wait::Local);
+    world.leave(a, true);
+    assert_eq!(world.left(a), Ok(Left { is_confirmed: false, lost: SoleCopies { writes: 2, ..lost } }));
+    assert!(world.node(a).membership().eviction().is_some());
+}
+
+#[test]
+fn a_reader_is_no_successor() {
+    let mut world = World::new();
+    let (writer, reader) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+    world.connect(writer, reader);
+    world.run(S);
+    world.leave(writer, false);
+    assert!(matches!(world.left(writer), Err(LeaveError::NoSuccessor(_))));
+}
+
+#[test]
+fn the_last_two_members_never_both_leave() {
+    for delay_ms in 0..25 {
+        let (mut world, a, b) = pair();
+        world.write(a, 1, set("k", "v"), Wait::Local);
+        world.leave(a, false);
+        world.run(Duration::from_millis(delay_ms));
+        world.leave(b, false);
+        world.run(40 * S);
+        let stay: Vec<NodeId> = [a, b].into_iter().filter(|id| world.left(*id).is_err()).collect();
+        assert!(!stay.is_empty() && stay.iter().all(|id| world.has(*id, "k")), "after {delay_ms} ms");
+    }
+}
+
+#[test]
+fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_and_a_cancelled_one_at_once() {
+    let (mut world, a, b) = pair();
+    world.links.clear();
+    world.hosts.stop(world.hosts.host_of(&b).unwrap());
+    world.give(a, Input::Leave { request: LEAVE, force: false, until: Some(world.now() + 5 * S) });
+    world.run(5 * S);
+    assert!(matches!(world.left(a), Err(LeaveError::Timeout(_))));
+    world.leave(a, false);
+    world.give(a, Input::Cancel { request: LEAVE });
+    world.write(a, 1, set("k", "v"), Wait::Local);
+    assert!(world.has(a, "k"));
+}
