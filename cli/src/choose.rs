@@ -33,7 +33,7 @@ pub(crate) fn find(global: &Global, runtime: &Runtime) -> Result<Option<Client>,
         return Ok(Some(Client::new(socket)));
     }
     let mut running = Vec::new();
-    for live in places(runtime)? {
+    for live in runtime.list_all()? {
         let (fit, rest): (Vec<Entry>, _) = live.into_iter().partition(|entry| fits(entry, global));
         if !fit.is_empty() {
             return one_of(fit, global).map(|entry| Some(Client::new(entry.socket)));
@@ -41,14 +41,6 @@ pub(crate) fn find(global: &Global, runtime: &Runtime) -> Result<Option<Client>,
         running.extend(rest);
     }
     if running.is_empty() { Ok(None) } else { Err(none_fits(global, &running)) }
-}
-
-/// The daemons that run for this user, and those of each other runtime directory.
-fn places(runtime: &Runtime) -> Result<Vec<Vec<Entry>>, Failure> {
-    let mut places = vec![runtime.list()?.live];
-    // A directory that this user may not read has no daemon to ask.
-    places.extend(runtime.elsewhere().iter().filter_map(|place| Some(place.list().ok()?.live)));
-    Ok(places)
 }
 
 /// The daemon that runs on this data directory, if one does. A directory that is named, by a flag or by the environment
@@ -59,7 +51,7 @@ fn places(runtime: &Runtime) -> Result<Vec<Vec<Entry>>, Failure> {
 pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, Failure> {
     // No daemon runs on a directory that does not exist.
     let Ok(data) = data.canonicalize() else { return Ok(None) };
-    let found = places(runtime)?.into_iter().flatten().find(|entry| entry.data == data);
+    let found = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data);
     Ok(found.map(|entry| Client::new(entry.socket)))
 }
 
@@ -94,7 +86,7 @@ pub(crate) fn find_to_enter(
 
 /// The data directory of the daemon that listens on this socket, if one does.
 pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
-    let mut running = places(runtime).ok()?.into_iter().flatten();
+    let mut running = runtime.list_all().ok()?.into_iter().flatten();
     running.find(|entry| entry.socket == daemon.socket()).map(|entry| entry.data)
 }
 

@@ -74,12 +74,12 @@ async fn members_of(runtime: Runtime, line: Vec<String>) -> Result<Vec<Word>, Fa
 }
 
 async fn daemons_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
-    let live = runtime.list()?.live;
+    let live = runtime.list_all()?.concat();
     Ok(live.into_iter().map(|entry| (entry.name.to_string(), format!("pid {}", entry.pid))).collect())
 }
 
 async fn overlays_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
-    let live = runtime.list()?.live;
+    let live = runtime.list_all()?.concat();
     let row = |entry: Entry| Some((entry.overlay_name?.to_string(), entry.name.to_string()));
     Ok(live.into_iter().filter_map(row).collect())
 }
@@ -99,7 +99,11 @@ fn chosen(line: &[String]) -> Global {
 
 /// The line so far: what the shell's script passes after `--`.
 fn typed_words() -> Vec<String> {
-    std::env::args().skip_while(|word| word != "--").skip(1).collect()
+    std::env::args_os()
+        .map(|word| word.to_string_lossy().into_owned())
+        .skip_while(|word| word != "--")
+        .skip(1)
+        .collect()
 }
 
 /// Asks within the bound, and keeps what continues `typed` and is a plain word.

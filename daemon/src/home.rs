@@ -150,6 +150,23 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
         })
 }
 
+/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved. The API and `--json`
+/// have paths as text. The directory need not exist.
+///
+/// # Errors
+/// A usage error if it is not.
+pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let existing = dir.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
+    match existing.iter().chain([&dir]).find(|path| path.to_str().is_none()) {
+        None => Ok(()),
+        Some(path) => {
+            Err(Failure::new(Kind::BadRequest, format!("the path {} is not valid UTF-8", path.display()))
+                .hint("use a directory whose path is UTF-8"))
+        }
+    }
+}
+
 /// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     Home::peek(dir).papers().ok().flatten().map(|papers| papers.name)
@@ -200,13 +217,15 @@ impl Home {
     /// Opens and locks `dir`. Creates it with mode 0700 if it is missing.
     ///
     /// # Errors
-    /// If another process holds the lock (the message contains its pid), or the directory can't be created or written.
+    /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
+    /// or its path is not UTF-8.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         let failed = |what: &str, error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
                 .hint("use another directory: --data DIR")
         };
+        check_utf8(dir)?;
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|e| failed("create", e))?;
         let dir = dir.canonicalize().map_err(|e| failed("open", e))?;
         let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;

@@ -5,8 +5,8 @@
 //! events. Events wait in a bounded queue; those that find it full are dropped and counted in the log, because the
 //! daemon never waits for a command.
 
+use crate::launch::DETACHED_ENV;
 use crate::listeners::{Missed, Reader, Told};
-use crate::process::DETACHED_ENV;
 use chinwag_api::NodeEvent;
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};

@@ -42,6 +42,7 @@ mod inviting;
 mod join;
 mod kad;
 mod latest;
+mod launch;
 mod leave;
 mod listeners;
 pub mod log;

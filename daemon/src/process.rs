@@ -1,8 +1,8 @@
 //! A daemon as a process: flags, signals, the background, restarts, and how an error is printed.
 //!
 //! TERM and INT leave the overlay; a second one ends the process at once. HUP reads the configuration again
-//! ([`crate::reload`]). A restart replaces the process's program in place, so that flags, environment, directory, log and
-//! process id stay. Notifications for a service manager are in [`crate::service`].
+//! ([`crate::reload`]). A restart replaces the process's program in place, so that flags, environment, log and
+//! process id stay ([`crate::launch`]). Notifications for a service manager are in [`crate::service`].
 
 use crate::clock;
 use crate::config::{Config, DaemonArgs, JoinBy, Logging};
@@ -10,6 +10,7 @@ use crate::daemon::{Daemon, Handle};
 use crate::driver::Ending;
 use crate::home::{Home, Papers};
 use crate::join::has_overlay;
+use crate::launch::{self, DETACHED_ENV, Launch};
 use crate::log;
 use crate::reaper;
 use crate::reload::Reload;
@@ -24,17 +25,16 @@ use std::io::{IsTerminal, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// Set for a daemon in the background, whose standard error is its log file.
-pub(crate) const DETACHED_ENV: &str = "CHINWAG_DETACHED";
 /// How long a daemon in the background may take until it answers.
 const DETACH_WITHIN: Duration = Duration::from_secs(20);
-/// How long a data directory may be locked by a daemon that has not published itself yet, as after two starts at once.
-const STARTING_MAX: Duration = Duration::from_secs(3);
+/// How long a data directory may be locked by a daemon that has not published itself: after two starts at once, or until it
+/// notices that its runtime directory is gone, which it checks every five seconds.
+const STARTING_MAX: Duration = Duration::from_secs(7);
 /// Bytes of the log that are searched for the error of a failed start.
 const ERROR_BYTES_MAX: u64 = 16 * 1024;
 /// Flags of [`DaemonArgs`] that change nothing in a running daemon, or are refused. All others need a restart.
@@ -87,6 +87,7 @@ pub fn main() -> ExitCode {
 
 /// Runs a daemon until it is asked to end, or starts one in the background: `chinwagd` and `chinwag up`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
+    hide_invite(args);
     let result = if reaper::is_needed() { reaper::run() } else { try_run(args).map(|()| ExitCode::SUCCESS) };
     match result {
         Ok(code) => code,
@@ -97,14 +98,24 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     }
 }
 
+/// Replaces this process by one without the invite in its command line, if it has one and is going to be the daemon.
+fn hide_invite(args: &DaemonArgs) {
+    if launch::shows_invite(args)
+        && !args.detach
+        && let Ok(launch) = Launch::of_process(args)
+    {
+        let error = launch.command().exec();
+        let _ = writeln!(std::io::stderr(), "warning: the invite stays in the process list: {error}");
+    }
+}
+
 fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     let (config, logging) = Config::from_args(args)?;
     let is_detached = std::env::var_os(DETACHED_ENV).is_some();
     if args.detach && !is_detached {
         return detach(args, &config);
     }
-    // Before the program can be replaced by an upgrade, after which the system no longer knows its path.
-    let program = std::env::current_exe();
+    let launch = Launch::of_process(args)?;
     let log_file = is_detached.then(|| log_file(&config.data));
     if is_detached {
         // A session of its own, so that it does not end with the terminal. This fails only for the leader of a process
@@ -119,19 +130,14 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     // The store is closed, so a thread that still blocks has nothing to lose.
     runtime.shutdown_timeout(Duration::from_millis(200));
     match result? {
-        Ending::Restart => Err(start_again(program)),
         Ending::Stop | Ending::Leave => Ok(()),
+        Ending::Restart => Err(start_again(&launch)),
     }
 }
 
 /// Replaces this process's program by itself, or by its new version. It returns only if that fails.
-fn start_again(program: std::io::Result<PathBuf>) -> Failure {
-    let mut words = std::env::args_os();
-    let called = words.next().unwrap_or_default();
-    let error = match program {
-        Ok(program) => Command::new(program).arg0(called).args(words).exec(),
-        Err(error) => error,
-    };
+fn start_again(launch: &Launch) -> Failure {
+    let error = launch.command().exec();
     Failure::new(Kind::Permission, "the daemon has stopped and cannot start again").because(error.to_string())
 }
 
@@ -266,7 +272,7 @@ pub fn log_file(data: &Path) -> PathBuf {
 /// Starts this very command in the background, and returns once the daemon answers. One that runs already is left as it
 /// is.
 fn detach(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
-    let runtime = config.runtime_dir.as_ref().map_or_else(Runtime::of_user, Runtime::at);
+    let runtime = Runtime::of_user();
     if let Some(entry) = running(&runtime, &config.data)? {
         return keep(args, config, &entry);
     }
@@ -281,10 +287,8 @@ fn detach(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
         .map_err(|e| failed("cannot write the log", e))?;
     let start = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let to_log = || log.try_clone().map(Stdio::from);
-    let program = std::env::current_exe().map_err(|e| failed("cannot find this program", e))?;
-    let mut child = Command::new(program)
-        .args(std::env::args_os().skip(1))
-        .env(DETACHED_ENV, "1")
+    let mut child = Launch::of_process(args)?
+        .detached()
         .stdin(Stdio::null())
         .stdout(to_log().map_err(|e| failed("cannot write the log", e))?)
         .stderr(to_log().map_err(|e| failed("cannot write the log", e))?)
@@ -315,7 +319,7 @@ fn running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let by = Instant::now() + STARTING_MAX;
     loop {
         if let Ok(data) = data.canonicalize()
-            && let Some(entry) = runtime.list()?.live.into_iter().find(|entry| entry.data == data)
+            && let Some(entry) = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data)
         {
             return Ok(Some(entry));
         }

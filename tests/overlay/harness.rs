@@ -107,7 +107,8 @@ impl Ground {
         self.path().join(name)
     }
 
-    fn command(&self, program: &str) -> Command {
+    /// A program in the directory and the environment of this test.
+    pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         // Suggested commands have the program's path unless it is in PATH.
         let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();

@@ -52,6 +52,8 @@ mod service;
 mod settings;
 mod state;
 mod store;
+#[cfg(target_os = "linux")]
+mod surroundings;
 mod together;
 mod transcript;
 mod transcripts;

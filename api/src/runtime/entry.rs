@@ -71,6 +71,16 @@ impl Runtime {
         Ok(listing)
     }
 
+    /// The daemons that run, for each directory: this one first, then those [elsewhere](Self::elsewhere) that this user may read.
+    ///
+    /// # Errors
+    /// As [`list`](Self::list), for this directory.
+    pub fn list_all(&self) -> Result<Vec<Vec<Entry>>, RuntimeError> {
+        let mut places = vec![self.list()?.live];
+        places.extend(self.elsewhere().iter().filter_map(|place| Some(place.list().ok()?.live)));
+        Ok(places)
+    }
+
     /// The entry that this process has published, whether its socket answers or not.
     ///
     /// # Errors

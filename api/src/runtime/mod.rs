@@ -69,6 +69,12 @@ pub enum RuntimeError {
         /// The directory.
         path: PathBuf,
     },
+    /// Entries are JSON, which can't hold the path of a socket in it.
+    #[error("the path {} is not valid UTF-8", path.display())]
+    NotUtf8 {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A system call failed.
     #[error("cannot {what} {}: {error}", path.display())]
     Io {
@@ -94,6 +100,7 @@ impl From<RuntimeError> for Failure {
             RuntimeError::PathTooLong { .. } => {
                 failure.hint(format!("set {RUNTIME_DIR_ENV} to a shorter path"))
             }
+            RuntimeError::NotUtf8 { .. } => failure.hint(format!("set {RUNTIME_DIR_ENV} to another path")),
             RuntimeError::Taken { .. } => failure.hint("choose another name: --name NAME"),
             RuntimeError::Io { .. } => failure,
         }
@@ -158,8 +165,11 @@ impl Runtime {
     /// Makes the directory where it is missing, for its user alone.
     ///
     /// # Errors
-    /// If it cannot be made, or is not the user's own and closed to others.
+    /// If it cannot be made, or is not the user's own and closed to others, or its path is not UTF-8.
     pub fn create(&self) -> Result<(), RuntimeError> {
+        if self.path.to_str().is_none() {
+            return Err(RuntimeError::NotUtf8 { path: self.path.clone() });
+        }
         match std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.path) {
             Ok(()) => {}
             // The check reports what is in the way.

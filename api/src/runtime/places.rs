@@ -27,12 +27,16 @@ fn own_in_tmp(user: u32) -> Option<PathBuf> {
 /// Directories that exist besides `own`, in the order in which they are searched.
 pub(super) fn elsewhere(own: &Path, me: u32) -> Vec<Runtime> {
     let caller = std::env::var("SUDO_UID").ok().and_then(|id| id.parse().ok());
+    // The session's directory, for a shell that has another `$XDG_RUNTIME_DIR`.
+    let mut places = vec![Path::new(USERS).join(me.to_string()).join("chinwag")];
     // A daemon moves there when its user logs out, and the directory of the session disappears.
-    let mut places: Vec<PathBuf> = own_in_tmp(me).into_iter().chain([PathBuf::from(SERVICE)]).collect();
+    places.extend(own_in_tmp(me));
+    places.push(SERVICE.into());
     if me == 0 {
         places.extend(of_users(Path::new(USERS), caller));
     }
-    places.retain(|path| path != own && path.is_dir());
+    let mut seen = std::collections::BTreeSet::from([own.to_owned()]);
+    places.retain(|path| path.is_dir() && seen.insert(path.clone()));
     places.into_iter().map(|path| Runtime { root_may_list: true, ..Runtime::at(path) }).collect()
 }
 

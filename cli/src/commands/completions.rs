@@ -28,8 +28,8 @@ const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 impl CompletionsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let called = std::env::args().next().unwrap_or_default();
-        let script = script(&self.shell, &program(&called))?;
+        let called = std::env::args_os().next().unwrap_or_default();
+        let script = script(&self.shell, &program(&called.to_string_lossy()))?;
         context.out.raw(&script)?;
         Ok(Exit::Yes)
     }

@@ -51,6 +51,7 @@ impl DoctorArgs {
         };
         let Some(client) = client else {
             let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
+            daemon::check_utf8(&data)?;
             findings.push(no_daemon(&data, self.data.is_some()));
             return Ok(without(None, data, findings));
         };

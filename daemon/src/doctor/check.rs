@@ -22,6 +22,7 @@ const START_OVER: &str = "if other members have all writes (chinwag members: BEH
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
 pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
+    crate::home::check_utf8(dir)?;
     if !dir.is_dir() {
         let kind = chinwag_api::Kind::BadRequest;
         return Err(Failure::new(kind, format!("there is no data directory {}", dir.display()))

@@ -23,6 +23,7 @@ impl Ground {
     pub(super) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
+                crate::daemon::check_utf8(dir)?;
                 DirBuilder::new()
                     .recursive(true)
                     .mode(0o700)
@@ -93,6 +94,7 @@ impl Drop for Ground {
 
 fn temporary() -> Result<PathBuf, Failure> {
     let base = std::env::temp_dir();
+    crate::daemon::check_utf8(&base)?;
     let pid = std::process::id();
     for number in 0..TRIES_MAX {
         let dir = base.join(format!("chinwag-lab-{pid}-{number}"));

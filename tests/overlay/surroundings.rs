@@ -1,0 +1,160 @@
+//! A daemon outlives the shell that started it: its open files, directory, environment, session and program.
+
+use crate::harness::{Ground, eventually, so};
+use crate::settings::{is_strict, skip};
+use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
+const UP: &str = "up -d --listen 127.0.0.1:0 --no-mdns";
+
+/// Kills the daemon that runs on this data directory when the test ends.
+struct Detached(PathBuf);
+
+impl Detached {
+    fn pid(&self) -> Option<i32> {
+        let lock = self.0.join("lock");
+        fs::File::open(&lock).ok()?.try_lock().err()?;
+        fs::read_to_string(lock).ok()?.parse().ok()
+    }
+
+    fn proc(&self, file: &str) -> PathBuf {
+        format!("/proc/{}/{file}", self.pid().unwrap()).into()
+    }
+}
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        if let Some(pid) = self.pid().and_then(Pid::from_raw) {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+/// Runs a shell script that must succeed, in the test's directory and environment.
+#[track_caller]
+fn sh(ground: &Ground, script: &str) {
+    let output = ground.command("sh").args(["-ec", script]).output().unwrap();
+    assert!(output.status.success(), "{script}: {output:?}");
+}
+
+fn contains(file: impl AsRef<Path>, text: &str) -> bool {
+    String::from_utf8_lossy(&fs::read(file).unwrap()).contains(text)
+}
+
+#[tokio::test]
+async fn a_detached_daemon_keeps_no_lock_directory_or_unit_of_its_caller() {
+    let ground = Ground::new();
+    let daemon = Detached(ground.data("ada"));
+    sh(&ground, "mkdir stick; touch ada.toml");
+    let flags = "--name ada --data ../ada --config=../ada.toml --init home --invite-to ../invite";
+    sh(&ground, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP} {flags}"));
+    sh(&ground, "flock --nonblock job.lock true");
+    assert_eq!(fs::read_link(daemon.proc("cwd")).unwrap(), daemon.0.canonicalize().unwrap());
+    assert!(!contains(daemon.proc("environ"), "NOTIFY_SOCKET"));
+
+    // The relative paths keep their meaning, also after a restart.
+    let invite = ground.path().join("invite");
+    eventually("the invite is written", async || so(invite.exists(), String::new)).await;
+    ground.type_in("set k v").await.exits(0);
+    ground.type_in("restart").await.exits(0);
+    assert_eq!(ground.type_in("get k").await.exits(0).out, "v");
+}
+
+#[tokio::test]
+async fn an_invite_does_not_stay_in_the_process_list() {
+    let ground = Ground::new();
+    let [alpha] = ground.overlay(["alpha"]).await;
+    let token = alpha.invite().await;
+    let detached = Detached(ground.data("beta"));
+    sh(&ground, &format!("chinwag {UP} --name beta --data beta --join {token}"));
+    assert!(!contains(detached.proc("cmdline"), &token));
+    ground.type_in("-n beta restart").await.exits(0);
+    assert!(!contains(detached.proc("cmdline"), &token));
+
+    let token = alpha.invite().await;
+    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &[&format!("--join={token}")]).await;
+    assert!(gamma.status().await.overlay.is_some());
+    assert!(!contains(format!("/proc/{}/cmdline", gamma.pid()), &token), "nor in the foreground");
+}
+
+#[tokio::test]
+async fn a_restart_runs_the_program_that_a_changed_link_names() {
+    let ground = Ground::new();
+    let daemon = Detached(ground.data("ada"));
+    sh(&ground, "mkdir bin");
+    let (link, upgrade) = (ground.path().join("bin/chinwag"), ground.path().join("upgrade"));
+    symlink(CHINWAG, &link).unwrap();
+    sh(&ground, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
+
+    fs::write(&upgrade, format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{CHINWAG}' \"$@\"\n")).unwrap();
+    fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
+    sh(&ground, "ln -sf ../upgrade bin/chinwag");
+    ground.type_in("restart").await.exits(0);
+    assert!(contains(daemon.proc("environ"), "UPGRADED=yes"));
+}
+
+#[tokio::test]
+async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
+    let ground = Ground::new();
+    let latin1 = ground.path().join(OsStr::from_bytes(b"caf\xe9"));
+    let with = |line: &'static str| line.split(' ').map(OsStr::new).chain([latin1.as_os_str()]);
+    for line in ["up --data", "up -d --data", "init home --data", "lab --json --dir"] {
+        ground.cli(with(line)).await.exits(2).says("UTF-8");
+        assert!(!latin1.exists(), "{line}");
+    }
+    fs::create_dir(&latin1).unwrap();
+    symlink(&latin1, ground.data("link")).unwrap();
+    ground.type_in("up --data link").await.exits(2).says("UTF-8");
+    for line in ["doctor --json --data", "check --json --data"] {
+        ground.cli(with(line)).await.exits(2).says("UTF-8");
+    }
+    let mut up = ground.chinwag();
+    let told =
+        up.env("CHINWAG_RUNTIME_DIR", latin1.join("run")).args(["up", "--data", "ada"]).output().unwrap();
+    assert!(
+        told.status.code() == Some(4) && String::from_utf8_lossy(&told.stderr).contains("UTF-8"),
+        "{told:?}"
+    );
+}
+
+/// After a logout the daemon is in `/tmp`, and the next session has a new runtime directory.
+#[test]
+fn up_finds_the_daemon_of_an_earlier_session() {
+    if !rustix::process::geteuid().is_root() {
+        return skip("a private /run and /tmp need root", is_strict());
+    }
+    let script = r#"
+        mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; mount --bind "$0" /run/bin
+        mount -t tmpfs none /tmp; cd /; install -d -o 4711 /run/home
+        login() { install -d -o 4711 -m 700 /run/user/4711; }
+        c() { setpriv --reuid 4711 --regid 4711 --clear-groups env -i HOME=/run/home /run/bin/chinwag "$@"; }
+        login; c up -d; c set greeting hello
+        rm -r /run/user/4711
+        timeout 30 sh -c 'until ls /tmp/chinwag-4711/*.json; do sleep 0.1; done'
+        login; c up -d; c get greeting
+    "#;
+    let mut command = Command::new("unshare");
+    command.args([
+        "--mount",
+        "--net",
+        "--pid",
+        "--fork",
+        "--mount-proc",
+        "--kill-child",
+        "sh",
+        "-ec",
+        script,
+    ]);
+    let output: Output = command.arg(Path::new(CHINWAG).parent().unwrap()).output().unwrap();
+    let out = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && out.contains("is already running") && out.ends_with("\nhello"),
+        "{output:?}"
+    );
+}
