@@ -1,10 +1,10 @@
 //! Node addresses in the cores: bounded text in multiaddr form.
 //!
-//! A laptop has a dozen addresses, and most of them lead nowhere from another machine. [`sort`] is the one place that
-//! ranks them; lists of addresses are sorted before they are cut, shown or dialled.
+//! A laptop has a dozen addresses, and most of them lead nowhere from another machine. [`sort`] ranks them by their
+//! form, which is only a guess. So [`cut`] shortens a list without dropping an address that has worked.
 
 use crate::hex;
-use crate::limits::ADDRESS_BYTES_MAX;
+use crate::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -169,6 +169,22 @@ pub fn sort(addresses: &mut [Address], own: &[Address]) {
     });
 }
 
+/// Shortens a sorted list to [`ADDRESSES_MAX`], and keeps its order. It drops the last addresses whose IP address has not worked.
+pub fn cut(addresses: &mut Vec<Address>, has_worked: impl Fn(IpAddr) -> bool) {
+    let has_worked = |address: &Address| has_worked(address.socket.ip());
+    let mut room =
+        ADDRESSES_MAX.saturating_sub(addresses.iter().filter(|address| has_worked(address)).count());
+    addresses.retain(|address| {
+        if has_worked(address) {
+            return true;
+        }
+        let fits = room > 0;
+        room = room.saturating_sub(1);
+        fits
+    });
+    addresses.truncate(ADDRESSES_MAX);
+}
+
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.socket.ip() {
@@ -233,6 +249,19 @@ impl<'de> Deserialize<'de> for Address {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cut_keeps_the_addresses_that_have_worked() {
+        let all: Vec<Address> = (1..=30).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().unwrap()).collect();
+        let kept = |has_worked: &dyn Fn(IpAddr) -> bool| {
+            let mut addresses = all.clone();
+            cut(&mut addresses, has_worked);
+            addresses
+        };
+        assert_eq!(kept(&|ip| ip == all[25].socket.ip()), [&all[..ADDRESSES_MAX - 1], &all[25..26]].concat());
+        assert_eq!(kept(&|_| false), all[..ADDRESSES_MAX]);
+        assert_eq!(kept(&|_| true), all[..ADDRESSES_MAX]);
+    }
 
     #[test]
     fn addresses_print_as_multiaddrs() {

@@ -146,6 +146,8 @@ pub enum LogFormat {
 /// Where to listen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listen {
+    /// TCP and QUIC on every interface, by IPv4 and IPv6.
+    Port(u16),
     /// TCP and QUIC, on one port number.
     Both(SocketAddr),
     /// One transport.
@@ -154,8 +156,10 @@ pub enum Listen {
 
 impl Listen {
     fn socket(self) -> SocketAddr {
-        let (Listen::Both(socket) | Listen::One(Address { socket, .. })) = self;
-        socket
+        match self {
+            Listen::Port(port) => SocketAddr::from(([0, 0, 0, 0], port)),
+            Listen::Both(socket) | Listen::One(Address { socket, .. }) => socket,
+        }
     }
 }
 
@@ -166,7 +170,7 @@ impl FromStr for Listen {
             return Ok(listen);
         }
         if let Ok(port) = s.trim_start_matches(':').parse::<u16>() {
-            return Ok(Listen::Both(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), port)));
+            return Ok(Listen::Port(port));
         }
         Err("expected PORT, IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7171".into())
     }
@@ -223,9 +227,11 @@ impl FromStr for Announce {
 impl Announce {
     /// The address, with the port of the first listener if it names none.
     fn with_port_of(mut self, listen: &[Listen]) -> Listen {
-        let (Listen::Both(socket) | Listen::One(Address { socket, .. })) = &mut self.0;
-        let mut ports = [socket.port()].into_iter().chain(listen.iter().map(|at| at.socket().port()));
-        socket.set_port(ports.find(|port| *port != 0).unwrap_or(PORT));
+        let mut ports = [self.0].into_iter().chain(listen.iter().copied()).map(|at| at.socket().port());
+        let port = ports.find(|port| *port != 0).unwrap_or(PORT);
+        if let Listen::Both(socket) | Listen::One(Address { socket, .. }) = &mut self.0 {
+            socket.set_port(port);
+        }
         self.0
     }
 }
@@ -643,7 +649,7 @@ mod tests {
         assert_eq!("127.0.0.1".parse(), Ok(both("127.0.0.1:7171")));
         assert_eq!("::1".parse(), Ok(both("[::1]:7171")));
         assert_eq!("[::1]".parse(), Ok(both("[::1]:7171")));
-        assert_eq!("9000".parse(), Ok(both("0.0.0.0:9000")));
+        assert_eq!("9000".parse(), Ok(Listen::Port(9000)));
         assert!(matches!("/ip4/127.0.0.1/udp/1/quic-v1".parse(), Ok(Listen::One(_))));
         assert!("x".parse::<Listen>().is_err());
         assert!("127.0.0.1:99999".parse::<Listen>().is_err());

@@ -441,6 +441,10 @@ impl Driver {
             lock(&self.gauges).exposure.reach();
         }
         self.handle(now, Membership::Route { peer, route: path.route });
+        if let Some(own) = path.address.and_then(|to| crate::network::source_for(to.socket.ip())) {
+            lock(&self.gauges).exposure.note_used(own);
+            self.announce(now);
+        }
     }
 
     /// Brings the addresses in our record up to date.

@@ -579,6 +579,7 @@ fn transports(listen: Listen) -> Vec<Address> {
             vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
         }
         Listen::One(address) => vec![address],
+        Listen::Port(port) => everywhere(port),
     }
 }
 

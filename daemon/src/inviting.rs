@@ -1,45 +1,44 @@
 //! Which of its addresses a daemon puts into an invite. A person may have to type them, and one that works is enough: members
 //! learn all the others once they are connected.
 //!
-//! The address of the default route comes first, then the others in the order of [`Network`]. Those of bridges to containers are left
-//! out, since no other machine reaches them. IPv6 addresses are 26 characters long in a token, so they are listed only where
-//! there is no IPv4 address.
+//! They keep the order in which they are announced ([`Host::to_announce`]), so the default route's comes first. Docker's bridge is
+//! left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token, so they are listed only if
+//! IPv4 has no default route.
 
-use crate::network::source_for;
+use crate::network::Host;
 use chinwag_base::Address;
 use chinwag_base::address::Network;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 /// IP addresses in one invite.
 const IPS_MAX: usize = 3;
-/// An address that is no machine's (RFC 5737). Only the system's choice of a source address for it matters.
-const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 /// The addresses for an invite, of those that the daemon listens on.
 pub(crate) fn addresses_to_print(listening: &[Address]) -> Vec<Address> {
-    choose(listening, source_for(ELSEWHERE.into()))
+    choose(listening, &Host::read())
 }
 
-fn choose(listening: &[Address], default: Option<IpAddr>) -> Vec<Address> {
+fn choose(listening: &[Address], host: &Host) -> Vec<Address> {
+    let listening = &host.to_announce(listening);
     let mut ips: Vec<IpAddr> = Vec::new();
-    for address in listening.iter().filter(|address| address.is_usable()) {
+    for address in listening {
         if !ips.contains(&address.socket.ip()) {
             ips.push(address.socket.ip());
         }
     }
+    let has_default_v4 = ips.iter().any(|ip| ip.is_ipv4() && host.is_default(*ip));
     // Each rule applies only if it leaves an address.
     let rules: [&dyn Fn(&IpAddr) -> bool; 3] = [
         // Only this machine reaches its loopback.
         &|ip| !ip.is_loopback(),
-        &|ip| ip.is_ipv4(),
-        &|ip| Some(*ip) == default || Network::of(*ip) < Network::Bridge,
+        &|ip| host.is_default(*ip) || Network::of(*ip) < Network::Bridge,
+        &|ip| ip.is_ipv4() || !has_default_v4 && host.is_default(*ip),
     ];
     for rule in rules {
         if ips.iter().any(rule) {
             ips.retain(rule);
         }
     }
-    ips.sort_by_key(|ip| (Some(*ip) != default, Network::of(*ip)));
     ips.truncate(IPS_MAX);
     ips.iter()
         .flat_map(|ip| listening.iter().filter(move |address| address.socket.ip() == *ip))
@@ -60,9 +59,15 @@ mod tests {
             })
             .map(|address| address.parse().unwrap())
             .collect();
-        let chosen = choose(&listening, default.parse().ok());
+        let chosen = choose(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
         assert!(chosen.len().is_multiple_of(2), "both transports of each: {chosen:?}");
         chosen.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
+    }
+
+    #[test]
+    fn a_bridge_does_not_displace_the_address_of_a_host_without_ipv4() {
+        assert_eq!(chosen(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(chosen(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
     }
 
     #[test]
@@ -77,6 +82,6 @@ mod tests {
         assert_eq!(chosen(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
         let many = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"];
         assert_eq!(chosen(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
-        assert!(choose(&[], None).is_empty());
+        assert!(choose(&[], &Host::default()).is_empty());
     }
 }

@@ -248,3 +248,29 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
         }
     }
 }
+
+/// The laptop accepts no connections, so it has to find the server's address in the server's record.
+#[tokio::test]
+async fn bridges_do_not_displace_the_address_of_a_server() {
+    let Some(lan) = Lan::new(2) else { return };
+    let (here, there) = (Ground::new(), Ground::new());
+    lan.address(0, "192.168.1.10/24");
+    lan.address(1, "192.168.1.20/24");
+    for n in 1..=8 {
+        lan.machines[0].ip(&["link", "add", &format!("podman{n}"), "up", "type", "bridge"]).unwrap();
+        lan.machines[0]
+            .ip(&["addr", "add", &format!("10.89.{n}.1/24"), "dev", &format!("podman{n}")])
+            .unwrap();
+    }
+    let firewall = "nft add table inet f ; add chain inet f i { type filter hook input priority 0 ; } ; \
+                    add rule inet f i iifname eth0 ct state new drop";
+    if let Err(why) = lan.machines[1].run(firewall) {
+        return settings::skip(&format!("there is no firewall: {why}"), settings::is_strict());
+    }
+    let [server, mut laptop] = acquainted(&lan, [&here, &there]).await;
+    laptop.terminate();
+    laptop.ended().await;
+    server.write(vec![set("meanwhile", "v")]).await.unwrap();
+    laptop.start_again().await;
+    agree(&[&server, &laptop]).await;
+}

@@ -99,8 +99,9 @@ fn member(
     let is_self = m.id == node.membership().me();
     let observed = !is_self && m.observed && m.state.is_present();
     let standing = standings.get(&m.id);
-    let own = if is_self { &[][..] } else { &node.membership().record().statement().addresses };
-    address::sort(&mut m.addresses, own);
+    if !is_self {
+        address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
+    }
     if matches!(node.membership().route(&m.id), Some(Route::Relay(_))) {
         // Its private network isn't ours, even if both use the same addresses.
         m.addresses.sort_by_key(|address| !address.is_public());

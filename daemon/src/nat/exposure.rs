@@ -5,7 +5,7 @@
 //! members can dial that *seen address*. A peer that lies causes dials that fail.
 
 use chinwag_api::ReachKind;
-use chinwag_base::address::{Network, Transport};
+use chinwag_base::address::{self, Network, Transport};
 use chinwag_base::{Address, Moment, NodeId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,8 @@ pub(crate) enum Mapping {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Exposure {
     listening: Vec<Address>,
+    /// The listening IP addresses at which a peer has been connected.
+    used: BTreeSet<IpAddr>,
     /// From `--announce`.
     announced: Vec<Address>,
     mapping: Mapping,
@@ -64,7 +66,15 @@ impl Exposure {
                 .for_each(|(_, until)| *until = Moment::ZERO);
             self.next_change = Moment::ZERO;
         }
+        self.used.retain(|ip| listening.iter().any(|own| own.socket.ip() == *ip));
         self.listening = listening;
+    }
+
+    /// Notes that a connection uses this address of ours. It then stays in the record, however many others there are.
+    pub(crate) fn note_used(&mut self, ip: IpAddr) {
+        if self.listening.iter().any(|own| own.socket.ip() == ip) {
+            self.used.insert(ip);
+        }
     }
 
     pub(crate) fn sight(&mut self, now: Moment, by: NodeId, at: Address) {
@@ -155,15 +165,13 @@ impl Exposure {
         self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
     }
 
-    /// The addresses for the record. Public ones come first, because a long list is cut at its end.
+    /// The addresses for the record. Public ones come first, because a long list is cut.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut known = BTreeSet::new();
-        self.forwarded()
-            .chain(&self.seen)
-            .chain(&self.listening)
-            .copied()
-            .filter(|at| known.insert(*at))
-            .collect()
+        let all = self.forwarded().chain(&self.seen).chain(&self.listening);
+        let mut addresses = all.copied().filter(|at| known.insert(*at)).collect();
+        address::cut(&mut addresses, |ip| self.used.contains(&ip));
+        addresses
     }
 
     /// Whether a member with these addresses is behind another router, or on the internet.
@@ -223,6 +231,19 @@ mod tests {
         }
         exposure.update(at(0), |_| true);
         exposure
+    }
+
+    #[test]
+    fn an_address_that_a_peer_has_used_stays_in_a_full_record() {
+        let listening: Vec<Address> =
+            (1..=30).map(|n| format!("/ip4/10.{n}.0.1/tcp/7").parse().unwrap()).collect();
+        let (mut exposure, last) = (Exposure::default(), listening[29]);
+        exposure.listen(listening.clone());
+        assert!(!exposure.addresses().contains(&last));
+        exposure.note_used(last.socket.ip());
+        assert!(exposure.addresses().contains(&last));
+        exposure.listen(listening[..29].to_vec());
+        assert!(exposure.used.is_empty(), "it is forgotten with its interface");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Port mappings at the default gateway, by PCP (RFC 6887), NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
 
+use crate::network::ROUTES;
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use crab_nat::{InternetProtocol, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig, natpmp};
@@ -11,8 +12,6 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Linux's IPv4 routes. Under `self`, because a service may see its own process alone.
-const ROUTES: &str = "/proc/self/net/route";
 /// The lifetime that is asked for (RFC 6886, section 3.3). The mapping of a killed process ends after it.
 const LIFETIME_S: u32 = 7_200;
 /// Three datagrams within two seconds.

@@ -1,51 +1,11 @@
 //! Conversion between our addresses and ids and libp2p's.
 
-use chinwag_base::address::{self, Network, Transport};
+use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use libp2p::identity::{PublicKey, ed25519};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-
-/// Where Linux lists the IPv6 addresses of this machine. Under `self`, because a service may see its own process alone.
-const INTERFACES_V6: &str = "/proc/self/net/if_inet6";
-/// An address that the kernel made for outgoing connections and replaces every day (`IFA_F_TEMPORARY`, RFC 8981).
-const FLAG_TEMPORARY: u32 = 0x01;
-
-/// An IPv6 address of this machine, the number of its interface, and its flags.
-type InterfaceV6 = (Ipv6Addr, u32, u32);
-
-/// What to tell other members of the addresses on which this node listens: the most useful first, both transports of an IP
-/// address together, because lists are cut at their end. A temporary IPv6 address is left out where a lasting one is
-/// on the same network: a laptop has up to eight of them, and each would change what others remember.
-pub(super) fn to_announce(listening: &[Address], interfaces: &[InterfaceV6]) -> Vec<Address> {
-    let is_temporary = |address: &Address| {
-        let ip = address.socket.ip();
-        interfaces.iter().any(|(found, _, flags)| ip == *found && flags & FLAG_TEMPORARY != 0)
-    };
-    let has_lasting = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));
-    let wanted = listening.iter().filter(|a| a.is_usable() && !(has_lasting && is_temporary(a)));
-    let mut told: Vec<Address> = wanted.copied().collect();
-    told.sort_by_key(|address| (address.socket, address.transport));
-    address::sort(&mut told, &[]);
-    told
-}
-
-/// The IPv6 addresses of this machine; none where the system does not list them.
-pub(crate) fn interfaces_v6() -> Vec<InterfaceV6> {
-    std::fs::read_to_string(INTERFACES_V6).map(|lines| interfaces_in(&lines)).unwrap_or_default()
-}
-
-/// Lines of address, interface, prefix, scope, flags and name.
-fn interfaces_in(lines: &str) -> Vec<InterfaceV6> {
-    let interface = |line: &str| {
-        let mut words = line.split_whitespace();
-        let ip = u128::from_str_radix(words.next()?, 16).ok()?;
-        let number = u32::from_str_radix(words.next()?, 16).ok()?;
-        Some((Ipv6Addr::from(ip), number, u32::from_str_radix(words.nth(2)?, 16).ok()?))
-    };
-    lines.lines().filter_map(interface).collect()
-}
 
 /// The multiaddr of `address`.
 pub(crate) fn to_multiaddr(address: &Address) -> Multiaddr {
@@ -136,34 +96,6 @@ pub(crate) fn to_peer(node: &NodeId) -> Option<PeerId> {
 mod tests {
     use super::*;
     use chinwag_base::Keypair;
-
-    #[test]
-    fn the_best_addresses_are_announced_first_and_temporary_ones_not_at_all() {
-        let parse = |texts: &[&str]| texts.iter().map(|t| t.parse().unwrap()).collect::<Vec<Address>>();
-        let mut listening = parse(&[
-            "/ip4/127.0.0.1/tcp/7",
-            "/ip4/172.17.0.1/tcp/7",
-            "/ip4/192.168.1.20/tcp/7",
-            "/ip6/2001:db8::1/tcp/7",
-            "/ip6/2001:db8::bad/tcp/7",
-            "/ip6/fe80::1/tcp/7",
-            "/ip4/192.168.1.20/udp/7/quic-v1",
-        ]);
-        let table = "20010db8000000000000000000000bad 02 40 00 01     eth0\n\
-                     20010db8000000000000000000000001 1f 40 00 00     eth1\nzz\n";
-        let interfaces = interfaces_in(table);
-        assert_eq!(interfaces[1..], [("2001:db8::1".parse().unwrap(), 0x1f, 0)]);
-        let best_first = parse(&[
-            "/ip4/192.168.1.20/tcp/7",
-            "/ip4/192.168.1.20/udp/7/quic-v1",
-            "/ip6/2001:db8::1/tcp/7",
-            "/ip4/172.17.0.1/tcp/7",
-            "/ip4/127.0.0.1/tcp/7",
-        ]);
-        assert_eq!(to_announce(&listening, &interfaces), best_first);
-        listening.retain(|address| address.socket.ip() != best_first[2].socket.ip());
-        assert_eq!(to_announce(&listening, &interfaces).len(), 5, "better a temporary one than none");
-    }
 
     #[test]
     fn addresses_and_ids_survive_the_way_to_libp2p_and_back() {

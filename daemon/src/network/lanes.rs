@@ -14,7 +14,7 @@ use super::links::{Link, Links};
 use super::relay::Relay;
 use super::{CONNECTIONS_INBOUND_MAX, DialFailure, DisconnectReason, Happening, Path, Routes};
 use crate::lock;
-use chinwag_base::limits::{ADDRESSES_MAX, CONNECTIONS_MAX};
+use chinwag_base::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
 use chinwag_membership::Route;
 use libp2p::core::Endpoint;
@@ -51,6 +51,8 @@ pub(super) struct Lanes {
     pub(super) own: Vec<Address>,
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
+    /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
+    reached: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
     detours: BTreeMap<NodeId, (ConnectionId, Vec<NodeId>)>,
     actions: VecDeque<ToSwarm<Told, std::convert::Infallible>>,
@@ -65,14 +67,14 @@ impl Lanes {
         inbox: FrameSender,
         relay: Relay,
     ) -> Self {
-        let (own, peers, dials, detours, actions, waker) = Default::default();
-        Lanes { me, shared, routes, inbox, relay, own, peers, dials, detours, actions, waker }
+        let (own, peers, dials, reached, detours, actions, waker) = Default::default();
+        Lanes { me, shared, routes, inbox, relay, own, peers, dials, reached, detours, actions, waker }
     }
 
     /// See [`Network::dial`](super::Network::dial).
     pub(super) fn dial(&mut self, peer: NodeId, addresses: &[Address]) {
         let mut order = in_order(addresses, &self.own);
-        order.truncate(ADDRESSES_MAX);
+        address::cut(&mut order, |ip| self.reached.get(&peer) == Some(&ip));
         if self.is_direct(&peer)
             || matches!(self.dials.get(&peer), Some(Dial::Running(_, to)) if *to == order)
         {
@@ -196,6 +198,12 @@ impl Lanes {
             self.tell((happening, Some(shared_peer)));
         }
         self.detours.remove(&peer);
+        if let Some(address) = self.path(&peer).and_then(|path| path.address) {
+            if self.reached.len() >= MEMBERS_MAX {
+                self.reached.pop_first();
+            }
+            self.reached.insert(peer, address.socket.ip());
+        }
         if self.is_direct(&peer) {
             self.dials.remove(&peer);
         }

@@ -27,6 +27,7 @@ pub(crate) mod exchange;
 pub(crate) mod frame;
 mod handler;
 mod hasty;
+mod host;
 mod inbox;
 mod lanes;
 mod leg;
@@ -44,8 +45,9 @@ pub use clocks::{Clocks, Difference};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
-pub(crate) use address::{from_multiaddr, interfaces_v6, source_for, to_node, to_peer};
+pub(crate) use address::{from_multiaddr, source_for, to_node, to_peer};
 pub(crate) use door::{bare_within, libp2p_keypair};
+pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
 use crate::health::Progress;

@@ -1,7 +1,8 @@
 //! The task that owns the swarm.
 
-use super::address::{from_multiaddr, interfaces_v6, through, to_announce, to_multiaddr, to_node};
+use super::address::{from_multiaddr, through, to_multiaddr, to_node};
 use super::door::{Door, Shared, bare_with, libp2p_keypair};
+use super::host::Host;
 use super::inbox::{EventSender, FrameSender};
 use super::lanes::Lanes;
 use super::listening::Listening;
@@ -96,7 +97,7 @@ impl Task {
 
     fn tell_listening(&mut self) {
         let all: Vec<Address> = self.listening.0.iter().copied().collect();
-        let told = to_announce(&all, &interfaces_v6());
+        let told = Host::read().to_announce(&all);
         let lanes = &mut self.swarm.behaviour_mut().lanes;
         let (before, after) = (outward(&lanes.own), outward(&all));
         lanes.own = all;
