@@ -11,7 +11,7 @@ pub enum Exit {
     Yes = 0,
     /// The answer is no: no such key, a wait that was not met.
     No = 1,
-    /// The command line or the request is not valid.
+    /// The command line, the request or the daemon's set-up is not valid. A service manager must not start the daemon again.
     Usage = 2,
     /// No daemon could be asked.
     Unreachable = 3,
@@ -111,6 +111,8 @@ pub enum Kind {
     Taken,
     /// A file or directory has the wrong owner or mode.
     Permission,
+    /// A newer process has the daemon's key, because its data directory was copied. Only a start or the end of a daemon reports it.
+    Superseded,
     /// The daemon is stopping.
     Leaving,
     /// The owners of a record refuse it: it has no room there, or is not valid. The message has the reason.
@@ -162,6 +164,7 @@ impl Kind {
         (Kind::InviterUnreachable, Exit::Refused, 502),
         (Kind::Taken, Exit::Refused, 409),
         (Kind::Permission, Exit::Refused, 403),
+        (Kind::Superseded, Exit::Usage, 409),
         (Kind::Leaving, Exit::Refused, 503),
         (Kind::Refused, Exit::Refused, 409),
         (Kind::Timeout, Exit::Timeout, 504),

@@ -103,6 +103,7 @@ impl Daemon {
     /// Whatever stands in the way, told for people. Nothing is left running.
     pub async fn start(config: Config) -> Result<Handle, Failure> {
         let home = Home::open(&config.data)?;
+        home.check_not_superseded()?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let name = claim.as_ref().map_or_else(|| config.name.clone(), |c| c.name().clone());
@@ -340,6 +341,14 @@ impl Handle {
                     .because(why)
                     .hint("read its log")
                     .hint("chinwag doctor    examines its store"))
+            }
+            Some(Stopped::Superseded) => {
+                let failure = self.shared.home.superseded();
+                Err(match self.shared.home.check_not_superseded() {
+                    Ok(()) => failure
+                        .because("that could not be recorded on the disk: a start here stops the other copy"),
+                    Err(_) => failure,
+                })
             }
             Some(Stopped::Asked(ending)) => Ok(ending),
             None => Ok(Ending::Stop),
@@ -626,6 +635,10 @@ async fn supervise(shared: Arc<Shared>) {
             continue;
         }
         let how = how.ok().flatten();
+        if matches!(how, Some(Stopped::Superseded)) {
+            // `Handle::stopped` reports a mark that is missing.
+            let _ = shared.home.mark_superseded();
+        }
         shared.stop(how.unwrap_or_else(|| Stopped::Failed("the driver task panicked".into())));
         return;
     }

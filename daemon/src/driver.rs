@@ -91,6 +91,8 @@ pub enum Ending {
 pub(crate) enum Stopped {
     /// It was asked to end, and has.
     Asked(Ending),
+    /// A newer process has this node's key.
+    Superseded,
     /// It cannot go on.
     Failed(String),
 }
@@ -138,6 +140,8 @@ pub(crate) struct Turn {
     ending: Ending,
     stop_by: Option<Moment>,
     failed: Option<String>,
+    /// A newer process has this node's key.
+    is_superseded: bool,
 }
 
 /// What woke the task; `None` if its source has ended.
@@ -189,6 +193,9 @@ impl Driver {
                 self.handle(now, Input::Tick);
             }
             self.observer.follow(clock::wall, self.node.gossip());
+            if self.turn.is_superseded {
+                return self.stop(Stopped::Superseded).await;
+            }
             if let Some(why) = self.turn.failed.take() {
                 return self.stop(Stopped::Failed(why)).await;
             }
@@ -658,10 +665,8 @@ impl Driver {
                     lock(&self.gauges).forked.insert(author);
                 }
             }
-            chinwag_node::Event::Membership(chinwag_membership::Event::Conflict { generation }) => {
-                self.turn.failed = Some(format!(
-                    "another live process has this node's key (its generation is {generation}); one of the two must stop"
-                ));
+            chinwag_node::Event::Membership(chinwag_membership::Event::Conflict { .. }) => {
+                self.turn.is_superseded = true;
             }
             chinwag_node::Event::Membership(
                 chinwag_membership::Event::Alive { id, name, .. }

@@ -18,6 +18,7 @@
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
 //! | `name` | the name that the daemon was last started with by a flag, if any | 0600 |
+//! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
@@ -40,6 +41,8 @@ use std::time::{Duration, Instant};
 const ENDING_MAX: Duration = Duration::from_millis(400);
 /// Size limit of keys and papers. A grant takes less than a kilobyte, so a larger file is damaged.
 const PAPERS_BYTES_MAX: u64 = 64 * 1024;
+/// The file that marks a directory whose copy has taken its place.
+const SUPERSEDED: &str = "superseded";
 /// The version of `overlay.toml`.
 const PAPERS_FORMAT: u64 = 2;
 
@@ -515,6 +518,35 @@ impl Home {
         self.write("overlay.toml", papers.to_text().as_bytes())
     }
 
+    /// Records that a newer process has this node's key. A start here would have a newer generation still, and stop that process
+    /// in turn, so [`Home::check_not_superseded`] refuses it.
+    ///
+    /// # Errors
+    /// If the key can't be read, or the file can't be written.
+    pub(crate) fn mark_superseded(&self) -> Result<(), Failure> {
+        let Some(key) = self.identity()? else { return Ok(()) };
+        self.write(SUPERSEDED, format!("{}\n", key.id()).as_bytes())
+    }
+
+    /// # Errors
+    /// If the directory is marked as superseded and still has the same key.
+    pub(crate) fn check_not_superseded(&self) -> Result<(), Failure> {
+        match (read_small(&self.dir.join(SUPERSEDED))?, self.identity()?) {
+            (Some(id), Some(key)) if id.trim() == key.id().to_string() => Err(self.superseded()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The error of a daemon whose key a newer process has.
+    pub(crate) fn superseded(&self) -> Failure {
+        let file = self.dir.join(SUPERSEDED);
+        Failure::new(Kind::Superseded, "a newer process has taken over this node's key")
+            .because(format!("{} was copied, and the copy was started", self.dir.display()))
+            .because("one key is one member, so this copy does not run any more")
+            .hint("make this machine a member of its own: chinwag join TOKEN --data NEW_DIR")
+            .hint(format!("if the other copy is gone for good: rm {}", file.display()))
+    }
+
     /// The last listening port. Reusing it keeps the addresses valid that other members have stored.
     pub(crate) fn last_port(&self) -> Option<u16> {
         read_small(&self.dir.join("port")).ok().flatten()?.trim().parse().ok().filter(|port| *port != 0)
@@ -722,6 +754,18 @@ mod tests {
             let error = home.papers().unwrap_err();
             assert!(error.message.contains(says), "{error}");
         }
+    }
+
+    #[test]
+    fn a_superseded_home_is_refused_until_it_has_another_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::open(dir.path()).unwrap();
+        home.keypair(|| [1; 32]).unwrap();
+        assert_eq!(home.check_not_superseded(), Ok(()));
+        home.mark_superseded().unwrap();
+        assert_eq!(home.check_not_superseded().unwrap_err().kind, Kind::Superseded);
+        home.change_key(&Keypair::from_secret([2; 32])).unwrap();
+        assert_eq!(home.check_not_superseded(), Ok(()));
     }
 
     #[test]

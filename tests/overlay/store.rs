@@ -204,10 +204,21 @@ async fn a_copied_data_directory_does_not_run_twice() {
         ended => Ok(ended),
     })
     .await;
-    let loser = if ended.0.is_some() { &beta } else { &twin };
-    assert_eq!(ended.0.or(ended.1).and_then(|status| status.code()), Some(4), "{ended:?}");
-    assert!(loser.log().contains("another live process has this node's key"), "{}", loser.log());
+    let (loser, winner) = if ended.0.is_some() { (&mut beta, &mut twin) } else { (&mut twin, &mut beta) };
+    let unit = include_str!("../../packaging/chinwagd.service");
+    let code = ended.0.or(ended.1).and_then(|status| status.code()).unwrap();
+    assert!(unit.contains(&format!("\nRestartPreventExitStatus={code}\n")), "{ended:?}");
+    assert!(loser.log().contains("a newer process has taken over this node's key"), "{}", loser.log());
     assert!(!loser.told("self.conflict").is_empty());
+
+    // A supervisor that starts it anyway does not stop the winner.
+    assert_eq!(loser.try_start_again().await.unwrap_err().code(), Some(code));
+    let data = loser.data.to_str().unwrap();
+    ground.cli(["up", "-d", "--data", data]).await.exits(code).says("has taken over");
+    assert!(ground.cli(["doctor", "--data", data]).await.exits(1).out.contains("has taken over"));
+    alpha.write(vec![set("later", "v")]).await.unwrap();
+    winner.must_answer().await;
+    agree(&[&alpha, winner]).await;
     let status = alpha.status().await;
     assert!(status.healthy, "{status:?}");
 }

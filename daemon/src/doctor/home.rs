@@ -62,6 +62,11 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
             None
         }
     };
+    if id.is_some()
+        && let Err(failure) = home.check_not_superseded()
+    {
+        findings.push(of_failure("key", &failure));
+    }
     if let Err(failure) = home.door_identity() {
         findings.push(of_failure("door", &failure));
     }
