@@ -5,8 +5,9 @@
 //! the lowest id that may. If views differ, two members may delete it at the same time, which is harmless: both remove
 //! the same dots.
 //!
-//! A value bound to a process life is deleted once that life is over for good: its node has started a new one, or is no
-//! longer a member. While the node is merely down the value is hidden, and it is shown again if the process returns.
+//! A value bound to a process life is deleted once that life is over for good: it has said goodbye, or its node has
+//! started a new one or is no longer a member. While the node is merely down the value is hidden, and it is shown again if the
+//! process returns.
 
 use crate::context::Context;
 use crate::state::State;
@@ -63,7 +64,9 @@ fn is_over_for_good(cx: &Context, state: &State, life: ReplicaId, began: Moment)
         return life != cx.me();
     }
     match state.members().get(life.node) {
-        Some(member) => member.generation > life.generation,
+        Some(member) => {
+            member.generation > life.generation || member.stopped && member.generation == life.generation
+        }
         None => cx.now().since(began) >= ACQUAINTED_AFTER,
     }
 }

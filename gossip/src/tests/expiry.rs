@@ -142,6 +142,24 @@ fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
 }
 
 #[test]
+fn a_goodbye_ends_the_values_of_that_process_life_only() {
+    let mut world = World::new(3, 68);
+    world.write(2, lend(Term::Life, set("k", "here")));
+    world.run(S);
+    world.crash(2);
+    let mut members = world.members();
+    members[2].stopped = true;
+    for (generation, left) in [(0, 2), (1, 0)] {
+        members[2].generation = Generation::new(generation);
+        for node in 0..2 {
+            world.handle(node, crate::Input::Members { members: members.clone() });
+        }
+        world.run(3 * S);
+        assert_eq!(holders(&world), left, "after the goodbye of generation {generation}");
+    }
+}
+
+#[test]
 fn another_member_deletes_expired_values_of_a_new_reader() {
     let mut world = World::new(3, 65);
     world.write(2, lend(Term::Ms(3_000), set("k", "for a while")));

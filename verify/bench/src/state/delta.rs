@@ -84,7 +84,7 @@ pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Res
         Recovered { rows, ..Recovered::default() }
     } else {
         let whole = material::replica_of(material::replica(9_999, 1), &base);
-        Recovered { checkpoint: material::checkpoint(&whole), rows: Vec::new() }
+        Recovered { checkpoint: material::checkpoint(&whole), ..Recovered::default() }
     };
     world.add(material::replica(10_000, 1), recovered.clone());
     world.add(material::replica(10_001, 1), recovered);

@@ -68,7 +68,7 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
         Recovered { rows, ..Recovered::default() }
     } else {
         let whole = material::replica_of(material::replica(9_999, 1), &base);
-        Recovered { checkpoint: material::checkpoint(&whole), rows: Vec::new() }
+        Recovered { checkpoint: material::checkpoint(&whole), ..Recovered::default() }
     };
     // A log large enough for all entries, or none.
     let config = Config { log_bytes_max: if in_log { usize::MAX } else { 0 }, ..Config::default() };
