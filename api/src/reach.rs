@@ -13,7 +13,7 @@ pub struct Reach {
     pub answers: Vec<ReachAnswer>,
     /// The members that did not answer.
     pub missing: Vec<ReachMember>,
-    /// The members that were not called, because they are down.
+    /// The members that were not called, because they are down or stopped.
     #[serde(default)]
     pub down: Vec<ReachMember>,
 }

@@ -500,10 +500,10 @@ async fn it_is_told_who_cannot_reach_whom() {
     assert_eq!(world.chinwag(&["reach"]).await, ran(0, out, ""));
     assert_eq!(
         world.chinwag(&["reach"]).await,
-        ran(0, "There is no other member to call. eta is down and was not called.\n", "")
+        ran(0, "There is no other member to call. eta is offline and was not called.\n", "")
     );
     let out = "\
-3 of 4 members answered within 4.0 s. 9 members are down and were not called: eta-0 to eta-8.
+3 of 13 members answered within 4.0 s. 9 members are offline and were not called: eta-0 to eta-8.
 MEMBER  WHAT
 delta   no answer, suspect; 2 members do not hear it
 FROM   TO          WHAT

@@ -3,7 +3,7 @@
 //! `chinwag top` and the web page show the same sentences. `web/page/verdicts.json` has a view and its sentences for every
 //! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
 
-use crate::text::{count, list, thousands};
+use crate::text::{count, list, only_here, thousands};
 use chinwag_base::mark::{Mark, MarkKind};
 use serde::Deserialize;
 
@@ -32,6 +32,8 @@ pub(crate) struct View {
     pub(crate) coming: Option<Coming>,
     /// `keys` of `status`.
     pub(crate) keys: Option<u64>,
+    /// `only_here` of `status`.
+    pub(crate) only_here: u64,
     /// All members, the observer included.
     pub(crate) members: Vec<Seen>,
 }
@@ -139,7 +141,7 @@ fn present(view: &View) -> Verdict {
             "Type `chinwag init NAME`, or `chinwag join INVITE`.",
         );
     }
-    let members = if problems.iter().any(|kind| kind == OFFLINE) {
+    let mut members = if problems.iter().any(|kind| kind == OFFLINE) {
         Verdict::new(
             format!("{name} is offline."),
             "No other member answers. Check this machine's network first.",
@@ -147,6 +149,10 @@ fn present(view: &View) -> Verdict {
     } else {
         Sight::new(view).verdict()
     };
+    // While all agree, such writes are merely on their way.
+    if let Some(only_here) = only_here(view.only_here).filter(|_| !members.is_agreed) {
+        members.line = format!("{} {only_here}.", members.line).trim_start().to_owned();
+    }
     let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
     } else if let Some(Coming { from, cells, of }) = &view.coming {
@@ -180,7 +186,7 @@ struct Sight<'a> {
     stopped: Vec<&'a Seen>,
     /// How many members agree.
     agreed: usize,
-    /// How many members have not stopped.
+    /// How many members there are, online or not.
     all: usize,
 }
 
@@ -190,14 +196,14 @@ impl<'a> Sight<'a> {
         let [down, suspect] = [MarkKind::Down, MarkKind::Suspect].map(of);
         let [silent, behind, stopped] = [MarkKind::Silent, MarkKind::Behind, MarkKind::Stopped].map(of);
         let agreed = of(MarkKind::InSync).len() + of(MarkKind::Indirect).len();
-        let all = agreed + down.len() + suspect.len() + silent.len() + behind.len();
+        let all = agreed + down.len() + stopped.len() + suspect.len() + silent.len() + behind.len();
         Sight { view, down, suspect, silent, behind, stopped, agreed, all }
     }
 
     fn verdict(&self) -> Verdict {
         match self {
             _ if self.all <= 1 => self.alone(),
-            _ if self.down.len() + self.suspect.len() > 0 => self.missing(),
+            _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => self.missing(),
             _ if !self.silent.is_empty() => self.unheard(),
             _ if !self.behind.is_empty() => self.differing(),
             _ => self.agreeing(),
@@ -205,42 +211,33 @@ impl<'a> Sight<'a> {
     }
 
     fn alone(&self) -> Verdict {
-        let (heading, line) = match self.stopped.len() {
-            0 if self.view.at.is_some() => ("member", String::new()),
-            0 => ("member", "Type `chinwag invite` here, and what it prints on the other machine.".into()),
-            n => {
-                let have = self.tense(if n == 1 { "has" } else { "have" }, "had");
-                let names = if n > NAMES_MAX { format!("{n} members") } else { self.names(&self.stopped) };
-                ("member running", format!("{names} {have} stopped."))
-            }
-        };
-        let heading = format!("{} {} the only {heading}.", self.view.name, self.tense("is", "was"));
+        let heading = format!("{} {} the only member.", self.view.name, self.tense("is", "was"));
+        let line = self.tense("Type `chinwag invite` here, and what it prints on the other machine.", "");
         Verdict { is_agreed: true, ..Verdict::new(heading, line) }
     }
 
-    /// Members are down or suspected.
+    /// Members are down, stopped or suspected.
     fn missing(&self) -> Verdict {
-        let Sight { down, suspect, agreed, all, .. } = self;
-        let suspected = || format!("{} {} suspected", self.names(suspect), self.are(suspect));
-        let heading = match (down.len(), suspect.len()) {
-            (0, _) => suspected(),
-            (_, 0) => format!("{} {} down", self.names(down), self.are(down)),
-            (_, n) if n > NAMES_MAX => {
-                format!(
-                    "{} {} down, and {n} {} suspected",
-                    self.names(down),
-                    self.are(down),
-                    self.are(suspect)
-                )
-            }
-            _ => format!("{} {} down, and {}", self.names(down), self.are(down), suspected()),
-        };
-        let mut line = Vec::new();
+        let Sight { down, stopped, suspect, agreed, all, .. } = self;
+        let mut parts = Vec::new();
+        for (members, state) in [(down, "down"), (stopped, "stopped"), (suspect, "suspected")] {
+            let names = match members.len() {
+                0 => continue,
+                // The first part has the total.
+                n if n > NAMES_MAX && !parts.is_empty() => n.to_string(),
+                _ => self.names(members),
+            };
+            parts.push(format!("{names} {} {state}", self.are(members)));
+        }
+        let heading = parts.join(", and ");
+        let (mut line, offline) = (Vec::new(), down.len() + stopped.len());
         if *agreed > 1 {
-            let is_rest = agreed + down.len() + suspect.len() == *all;
+            let is_rest = agreed + offline + suspect.len() == *all;
             let of =
                 if is_rest { format!("The other {agreed}") } else { format!("{agreed} of {all} members") };
             line.push(format!("{of} {}.", self.tense("agree", "agreed")));
+        } else if offline > 0 {
+            line.push(format!("{} of {all} online.", all - offline));
         }
         if !self.silent.is_empty() {
             line.push(self.cannot_hear());

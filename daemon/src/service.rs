@@ -109,8 +109,8 @@ fn status(overlay: Option<&str>, counts: &Counts, problems: &[String]) -> String
     }
     match overlay {
         Some(name) => format!(
-            "overlay {name}: {} alive, {} suspect, {} down",
-            counts.alive, counts.suspect, counts.down
+            "overlay {name}: {} alive, {} suspect, {} down, {} stopped",
+            counts.alive, counts.suspect, counts.down, counts.stopped
         ),
         None => "no overlay yet: chinwag init NAME, or chinwag join TOKEN".into(),
     }
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn the_status_counts_members() {
         let counts = Counts { alive: 3, suspect: 1, down: 2, stopped: 9 };
-        assert_eq!(status(Some("home"), &counts, &[]), "overlay home: 3 alive, 1 suspect, 2 down");
+        assert_eq!(status(Some("home"), &counts, &[]), "overlay home: 3 alive, 1 suspect, 2 down, 9 stopped");
         assert!(status(None, &counts, &[]).contains("chinwag init"));
         let problems = ["the disk is full".to_owned()];
         assert_eq!(status(Some("home"), &counts, &problems), "not healthy: the disk is full");

@@ -25,6 +25,7 @@ mod backup;
 mod book;
 mod browser;
 mod configuration;
+mod counts;
 mod daemon;
 mod dht;
 mod doctor;

@@ -226,7 +226,7 @@ async fn clients_that_do_not_read_cost_little_memory() {
 }
 
 /// Sends a request to the API's socket and reads all that comes back.
-fn ask(socket: &Path, bytes: &[u8]) -> String {
+pub(crate) fn ask(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
     // A daemon that has heard enough may hang up while we still speak.
     let _ = stream.write_all(bytes);
@@ -248,13 +248,13 @@ fn rest(mut stream: UnixStream) -> String {
     String::from_utf8_lossy(&reply).into_owned()
 }
 
-fn post(path: &str, body: &str) -> Vec<u8> {
+pub(crate) fn post(path: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     format!("POST {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
         .into()
 }
 
-fn get(path: &str) -> Vec<u8> {
+pub(crate) fn get(path: &str) -> Vec<u8> {
     format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").into()
 }
 

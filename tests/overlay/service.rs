@@ -120,7 +120,7 @@ async fn a_service_manager_is_told_what_happens() {
     let status = daemon.status().await.expect("it answers, because it has said that it is ready");
     assert!(!status.addresses.is_empty(), "and members can reach it");
     manager.waits_for("WATCHDOG=1").await;
-    manager.waits_for("STATUS=overlay home: 1 alive, 0 suspect, 0 down").await;
+    manager.waits_for("STATUS=overlay home: 1 alive, 0 suspect, 0 down, 0 stopped").await;
     manager.waits_for("WATCHDOG=1").await;
 
     daemon.signal(Signal::TERM);

@@ -41,20 +41,20 @@ impl ReachArgs {
 
 fn summary(reach: &Reach, exit: Exit) -> String {
     let (answers, after) = (reach.answers.len(), text::time_ms(reach.after_ms));
-    let all = answers + reach.missing.len();
+    let all = answers + reach.missing.len() + reach.down.len();
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {
         [] => String::new(),
-        [one] => format!(" {one} is down and was not called."),
+        [one] => format!(" {one} is offline and was not called."),
         [first, .., last] if down.len() > NAMED_MAX => {
             format!(
-                " {} are down and were not called: {first} to {last}.",
+                " {} are offline and were not called: {first} to {last}.",
                 count(down.len() as u64, "member")
             )
         }
-        _ => format!(" {} are down and were not called.", text::list(&down)),
+        _ => format!(" {} are offline and were not called.", text::list(&down)),
     };
-    if all == 1 {
+    if all - reach.down.len() == 1 {
         return format!("There is no other member to call.{down}");
     }
     let well = if exit == Exit::Yes { ", and all reach each other" } else { "" };

@@ -215,6 +215,7 @@ impl Model {
             no_overlay: overlay.is_none(),
             coming: coming.as_ref().map(|c| Coming { from: short(&c.from), cells: c.cells, of: c.of }),
             keys: Some(*keys),
+            only_here: self.status.only_here,
             members: self.members.members.iter().map(member).collect(),
         })
     }

@@ -7,6 +7,7 @@ use crate::discovery::{Lan, LanLink};
 use crate::gauges::Gauges;
 use crate::health;
 use crate::http::members::{OFFLINE, silence};
+use crate::http::read::Seen;
 use crate::join::places;
 use crate::lock;
 use crate::nat::Report;
@@ -76,6 +77,8 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
     let addresses = shared.addresses();
     let names: BTreeMap<NodeId, String> = others.iter().map(|other| (other.id, other.name.clone())).collect();
     findings.extend(forks(&gauges, &names));
+    let seen = engine.look(Seen::look).await?;
+    findings.extend(online(seen.members.online(), seen.in_step.of, seen.only_here));
     if let Some(silence) = silence {
         let is_offline = silence.kind == OFFLINE;
         findings.push(unreachable(silence));
@@ -127,6 +130,20 @@ fn unwell(other: &Other) -> Option<Finding> {
         format!("{} reports: {health}", other.name),
         "chinwag doctor, on that machine",
     ))
+}
+
+/// How many of all members are online, if some aren't. That is normal, unless writes then depend on this machine's disk.
+fn online(online: u64, all: u64, only_here: u64) -> Option<Finding> {
+    let counted = format!("{online} of {all} members online");
+    let writes = if only_here == 1 { "write is" } else { "writes are" };
+    (online < all).then(|| match only_here {
+        0 => Finding::good("online", counted),
+        _ => Finding::warning(
+            "online",
+            format!("{counted}; {only_here} {writes} only on this machine"),
+            "start another member, which then receives a copy",
+        ),
+    })
 }
 
 /// The members that are down.
@@ -382,6 +399,15 @@ fn multicast_on(link: &LanLink) -> Finding {
 mod tests {
     use super::*;
     use chinwag_base::Moment;
+
+    #[test]
+    fn offline_members_are_a_warning_only_if_writes_have_no_copy() {
+        assert_eq!(online(3, 3, 5), None);
+        assert_eq!(online(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
+        let alone = online(1, 3, 1).unwrap();
+        assert_eq!(alone.verdict, Verdict::Warning);
+        assert_eq!(alone.message, "1 of 3 members online; 1 write is only on this machine");
+    }
 
     #[test]
     fn members_that_are_down_are_a_problem() {

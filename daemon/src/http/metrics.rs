@@ -13,7 +13,6 @@ use axum::response::{IntoResponse, Response};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
-use chinwag_membership::State as Standing;
 use chinwag_node::Node;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -88,12 +87,10 @@ fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Mo
         if member.id == membership.me() {
             continue;
         }
-        // These two stay while a member is down, so that an alert can name it.
-        if member.state != Standing::Stopped {
-            up.get_or_create(&label).set(f64::from(u8::from(member.state.is_present())));
-            if let Some(heard) = member.heard {
-                silence.get_or_create(&label).set(heard.as_secs_f64());
-            }
+        // These two stay while a member is offline, so that an alert can name it.
+        up.get_or_create(&label).set(f64::from(u8::from(member.state.is_present())));
+        if let Some(heard) = member.heard {
+            silence.get_or_create(&label).set(heard.as_secs_f64());
         }
         // In a large overlay other members observe the rest.
         if !member.observed || !member.state.is_present() {
@@ -107,7 +104,7 @@ fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Mo
         }
     }
     registry.register("members", "Members by state", states);
-    let help = "1 for each other member that is alive or suspect, 0 if it is down; gone once it has left or is forgotten";
+    let help = "1 for each other member that is alive or suspect, 0 if it is down or stopped";
     registry.register("member_up", help, up);
     let help = "Time since each other member was last heard";
     registry.register_with_unit("member_silence", help, Unit::Seconds, silence);

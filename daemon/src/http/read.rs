@@ -92,13 +92,13 @@ pub(super) fn overlay(engine: &Engine) -> Option<Overlay> {
 }
 
 /// What a status takes from the node, in one look.
-pub(super) struct Seen {
-    pub(super) members: Counts,
+pub(crate) struct Seen {
+    pub(crate) members: Counts,
     phi_highest: Option<Phi>,
     pub(super) keys: u64,
     digest: chinwag_base::Digest,
-    pub(super) in_step: InStep,
-    pub(super) only_here: u64,
+    pub(crate) in_step: InStep,
+    pub(crate) only_here: u64,
     coming: Option<Coming>,
     pub(super) queue: u64,
     pub(super) dht: DhtStatus,
@@ -107,7 +107,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    pub(super) fn look(node: &Node, observer: &Observer, now: Moment) -> Self {
+    pub(crate) fn look(node: &Node, observer: &Observer, now: Moment) -> Self {
         let me = node.membership().me();
         let standings = standings(node);
         let mut members = Counts::default();

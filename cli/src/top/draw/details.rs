@@ -182,14 +182,14 @@ pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize)
         ([[a, b]], _) => format!("{a} and {b} can't reach each other."),
         (pairs, _) => format!("{} pairs of members can't reach each other.", pairs.len()),
     };
-    let all = answers.len() + missing.len();
+    let all = answers.len() + missing.len() + down.len();
     let mut line = format!(
         "{} of {all} answered within {}. A row listens, a column speaks.",
         answers.len(),
         text::time_ms(*after_ms)
     );
     if !down.is_empty() {
-        line += &format!(" Not called, because down: {}.", names(down));
+        line += &format!(" Not called, because offline: {}.", names(down));
     }
     let y = sentence(pen, first, &heading, &line) + 1;
     let name =

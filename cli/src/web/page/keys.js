@@ -140,13 +140,15 @@ const PATHS = {
   lacks: () => "does not have it",
   silent: () => "does not answer",
   unconnected: () => "not connected",
+  offline: () => "offline, and has not confirmed it",
+  offline_holds: () => "offline, but has it",
 };
 
 /** Asks again after a new write, and while a member has not confirmed the last one. */
 function trace(page, cell) {
   const path = `/v1/trace/${encodeURIComponent(cell.key)}`;
   const known = page.replies.trace?.path === path ? page.replies.trace : null;
-  const isOpen = known?.reply.members?.some((member) => ["lacks", "silent"].includes(member.path));
+  const isOpen = known?.reply.members?.some((member) => ["lacks", "silent", "offline"].includes(member.path));
   const isDue = !known || page.traced !== cell.version || (isOpen && Date.now() - known.at > TRACE_MS);
   if (isDue && !page.isCalling("trace")) {
     page.traced = cell.version;

@@ -18,7 +18,7 @@ function deafness(reach) {
 
 function conclusion(reach, deaf) {
   const missing = reach.missing.map((member) => member.name);
-  const all = reach.answers.length + missing.length;
+  const all = reach.answers.length + missing.length + reach.down.length;
   if (deaf.length) {
     const isMutual = ([a, b]) => deaf.some(([c, d]) => a === d && b === c);
     const pairs = deaf.filter((pair) => !isMutual(pair) || pair[0] < pair[1]);
@@ -28,20 +28,20 @@ function conclusion(reach, deaf) {
   }
   if (missing.length > 3) return `${missing.length} of ${all} members don't answer.`;
   if (missing.length) return `${list(missing)} ${missing.length === 1 ? "doesn't" : "don't"} answer.`;
-  if (all === 1) return "There is no other member to call.";
-  const { length: down } = reach.down;
-  return down ? `${all} of ${all + down} members reach each other.` : "All members reach each other.";
+  if (reach.answers.length === 1) return "There is no other member to call.";
+  return `${reach.down.length ? `${reach.answers.length} of ${all}` : "All"} members reach each other.`;
 }
 
 function details(reach, deaf) {
   const down = reach.down.map((member) => member.name);
-  const answers = `${reach.answers.length} of ${count(reach.answers.length + reach.missing.length, "member")} answered`;
+  const all = reach.answers.length + reach.missing.length + down.length;
+  const answers = `${reach.answers.length} of ${count(all, "member")} answered`;
   const isAlone = reach.answers.length + reach.missing.length === 1;
   const line = isAlone ? [] : [`${answers} within ${duration(reach.after_ms)}.`];
   if (deaf.length && reach.answers.length > 2) line.push("Other members hear them, so they are not down.");
-  if (down.length > 3) line.push(`${down.length} members are down, and were not called.`);
+  if (down.length > 3) line.push(`${down.length} members are offline, and were not called.`);
   else if (down.length)
-    line.push(`${list(down)} ${are(down)} down, and ${down.length === 1 ? "was" : "were"} not called.`);
+    line.push(`${list(down)} ${are(down)} offline, and ${down.length === 1 ? "was" : "were"} not called.`);
   return line.join(" ");
 }
 

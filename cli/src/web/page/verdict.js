@@ -8,20 +8,14 @@ const NAMES_MAX = 3;
 /** Kinds of problems that keep the daemon from writing to its disk. */
 const DISK_PROBLEMS = ["storage", "space", "disk"];
 
-const PRESENT = { is: "is", are: "are", agree: "agree", can: "can", cannot: "can't", have: ["has", "have"] };
-const PAST = {
-  is: "was",
-  are: "were",
-  agree: "agreed",
-  can: "could",
-  cannot: "couldn't",
-  have: ["had", "had"],
-};
+const PRESENT = { is: "is", are: "are", agree: "agree", can: "can", cannot: "can't" };
+const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "couldn't" };
 
 /**
  * The verdict on a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
  * observer, its `members` (`{name, self, mark, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web" or
- * "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming` and `keys`.
+ * "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming`, `keys` and
+ * `only_here`.
  */
 export function verdict(view) {
   if (view.failure) return noAnswer(view);
@@ -48,6 +42,11 @@ function present(view) {
   const members = problems.includes("offline")
     ? say(`${name} is offline.`, "No other member answers. Check this machine's network first.")
     : new Sight(view, PRESENT).verdict();
+  // While all agree, such writes are merely on their way.
+  if (view.only_here && !members.agreed) {
+    const writes = `${count(view.only_here, "write")} ${view.only_here === 1 ? "is" : "are"}`;
+    members.line = `${members.line} ${writes} only on this machine.`.trimStart();
+  }
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
     first = say(`${name} can't write to its disk.`, "Reads still work. `chinwag doctor` says more.");
@@ -73,42 +72,37 @@ class Sight {
     const of = (...kinds) => view.members.filter((member) => kinds.includes(kindOf(member)));
     Object.assign(this, { view, tense, down: of("down"), suspect: of("suspect"), silent: of("silent") });
     Object.assign(this, { behind: of("behind"), stopped: of("stopped"), agreed: of("sync", "indirect").length });
-    this.all = this.agreed + this.down.length + this.suspect.length + this.silent.length + this.behind.length;
+    this.offline = this.down.length + this.stopped.length;
+    this.all = this.agreed + this.offline + this.suspect.length + this.silent.length + this.behind.length;
   }
 
   verdict() {
     if (this.all <= 1) return this.alone();
-    if (this.down.length + this.suspect.length) return this.missing();
+    if (this.offline + this.suspect.length) return this.missing();
     if (this.silent.length) return this.unheard();
     return this.behind.length ? this.differing() : this.agreeing();
   }
 
   alone() {
-    const { stopped, tense, view } = this;
-    const only = (what, line) => say(`${view.name} ${tense.is} the only ${what}.`, line, true);
-    if (!stopped.length)
-      return only(
-        "member",
-        tense === PAST ? "" : "Type `chinwag invite` here, and what it prints on the other machine.",
-      );
-    const names = stopped.length > NAMES_MAX ? `${stopped.length} members` : this.names(stopped);
-    return only("member running", `${names} ${tense.have[stopped.length > 1 ? 1 : 0]} stopped.`);
+    const { tense, view } = this;
+    const line = tense === PAST ? "" : "Type `chinwag invite` here, and what it prints on the other machine.";
+    return say(`${view.name} ${tense.is} the only member.`, line, true);
   }
 
-  /** Members are down or suspected. */
+  /** Members are down, stopped or suspected. */
   missing() {
-    const { down, suspect, silent, agreed, all, tense } = this;
+    const { down, stopped, suspect, silent, agreed, offline, all, tense } = this;
     const parts = [];
-    if (down.length) parts.push(`${this.names(down)} ${this.are(down)} down`);
-    if (suspect.length) {
-      const names = down.length && suspect.length > NAMES_MAX ? suspect.length : this.names(suspect);
-      parts.push(`${names} ${this.are(suspect)} suspected`);
+    for (const [state, members] of Object.entries({ down, stopped, suspected: suspect })) {
+      // The first part has the total.
+      const names = parts.length && members.length > NAMES_MAX ? members.length : this.names(members);
+      if (members.length) parts.push(`${names} ${this.are(members)} ${state}`);
     }
     const line = [];
     if (agreed > 1) {
-      const isRest = agreed + down.length + suspect.length === all;
+      const isRest = agreed + offline + suspect.length === all;
       line.push(`${isRest ? `The other ${agreed}` : `${agreed} of ${all} members`} ${tense.agree}.`);
-    }
+    } else if (offline) line.push(`${all - offline} of ${all} online.`);
     if (silent.length) line.push(this.cannotHear());
     return say(`${parts.join(", and ")}.`, [...line, ...this.details()].join(" "));
   }

@@ -38,6 +38,7 @@ function viewOf(page, members) {
     no_overlay: !status.overlay,
     coming: status.coming,
     keys: page.at == null ? status.keys : null,
+    only_here: status.only_here,
     members,
   };
 }

@@ -1,0 +1,101 @@
+//! Members that are off still count: in waits, `status`, `top`, `trace`, the page's data and the metrics.
+
+use crate::harness::{Daemon, Ground, agree, eventually, set, so};
+use crate::requests::{ask, get, post};
+use chinwag_api::MemberState;
+use std::time::{Duration, Instant};
+
+async fn shut_down(daemon: &mut Daemon, observer: &Daemon) {
+    daemon.terminate();
+    assert_eq!(daemon.ended().await.code(), Some(0));
+    observer.comes_to_see(&daemon.name, MemberState::Stopped).await;
+}
+
+#[tokio::test]
+async fn two_of_three_members_that_are_shut_down_count_everywhere() {
+    let ground = Ground::new();
+    let [mut ada, mut bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+    ada.write_everywhere(vec![set("shared", "v")]).await;
+    shut_down(&mut bob, &ada).await;
+    shut_down(&mut cleo, &ada).await;
+
+    let begun = Instant::now();
+    for wait in ["majority", "all"] {
+        let told = ground.type_in(&format!("-n ada set k v --wait {wait} --json")).await.exits(1);
+        assert!(
+            told.json()["after_ms"].as_f64() < Some(10_000.0),
+            "it ran into the default timeout: {told:?}"
+        );
+        told.says("saved here, but on 1 of 3 members (bob, cleo stopped)");
+    }
+    let written = Instant::now();
+    eprintln!("both waits ended after {:?}", begun.elapsed());
+    counts_three(&ground, &ada).await;
+
+    // The members and their acknowledgements are on disk.
+    ada.terminate();
+    ada.ended().await;
+    ada.start_again().await;
+    let status = ada.status().await;
+    assert_eq!((status.members.online(), status.in_step.of, status.only_here), (1, 3, 2));
+    let told = ground.type_in("-n ada set k v --wait online").await.exits(0);
+    assert!(told.out.contains("on 1 of 3 members"), "{told:?}");
+    let unmet = ask(
+        ada.client.socket(),
+        &post("/v1/write", r#"{"ops":[{"op":"incr","key":"n","by":1}],"wait":"all"}"#),
+    );
+    assert!(unmet.starts_with("HTTP/1.1 202 ") && unmet.contains(r#""met":false"#), "{unmet}");
+
+    let away = written.elapsed();
+    bob.start_again().await;
+    cleo.start_again().await;
+    agree(&[&ada, &bob, &cleo]).await;
+    ground.type_in("-n ada set k w --wait all --timeout 60").await.exits(0);
+    assert_eq!(ada.status().await.only_here, 0);
+    // The log was kept, so bob received the first write as an entry, and knows how late it was.
+    eventually("bob knows that all have the first write", async || {
+        let writes = bob.client.writes(9).await.unwrap().writes;
+        let after = writes.iter().rfind(|write| write.key == "k").and_then(|write| write.after_ms);
+        so(after.is_some_and(|ms| Duration::from_millis(ms + 1) >= away), || format!("{away:?}: {writes:?}"))
+    })
+    .await;
+    assert!(bob.told("state.replaced").is_empty());
+}
+
+/// What ada shows while bob and cleo are stopped and lack two writes of `k`.
+async fn counts_three(ground: &Ground, ada: &Daemon) {
+    let shows = async |line: &str, code, texts: &[&str]| {
+        let told = ground.type_in(line).await.exits(code);
+        assert!(texts.iter().all(|text| told.out.contains(text)), "{told:?}");
+    };
+    shows("-n ada status", 0, &["1 of 3 online · 2 writes are only on this machine"]).await;
+    shows(
+        "-n ada top --once",
+        1,
+        &["bob and cleo are stopped.", "1 of 3 online", "2 writes are only on this machine"],
+    )
+    .await;
+    shows("-n ada trace k", 1, &["bob", "cleo", "offline, and has not confirmed it"]).await;
+    shows("-n ada trace shared", 0, &["offline, but has it"]).await;
+    let doctor = ground.type_in("-n ada doctor").await;
+    assert!(doctor.out.contains("1 of 3 members online; 2 writes are only on this machine"), "{doctor:?}");
+
+    // The page draws these replies.
+    assert_eq!(ada.client.members().await.unwrap().members.len(), 3);
+    let mut latest = ada.client.writes(1).await.unwrap().writes.remove(0);
+    latest.lacked_by.sort();
+    assert_eq!((latest.on, latest.of, latest.after_ms), (1, 3, None));
+    assert_eq!(latest.lacked_by, ["bob", "cleo"]);
+
+    let metrics = ask(ada.client.socket(), &get("/metrics"));
+    for line in [
+        r#"chinwag_member_up{member="bob"} 0.0"#,
+        r#"chinwag_member_up{member="cleo"} 0.0"#,
+        r#"chinwag_members{state="alive"} 1.0"#,
+        r#"chinwag_members{state="stopped"} 2.0"#,
+        "chinwag_members_in_step 1",
+        "chinwag_writes_only_here 2",
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "{line} in {metrics}");
+    }
+}
