@@ -36,7 +36,7 @@ pub use role::Role;
 pub use roll::{Notice, Roll};
 pub use root_code::{RootCode, RootCodeError};
 pub use tag::{Tag, TagError, Tags};
-pub use time::{Moment, WallTime};
+pub use time::{Moment, Uptime, UptimeClock, WallTime};
 
 /// The lane of a frame. Each lane is one long-lived substream per connection, so a probe takes one round trip and never
 /// waits behind data or a protocol negotiation.

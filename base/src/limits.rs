@@ -281,13 +281,21 @@ pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
 /// Path length of a Unix socket that every system supports.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
+/// Stored arrival times of leases. A process life needs a few hundred at most. Leases without one count their ttl from the
+/// start of the process.
+pub const LEASE_ARRIVALS_MAX: usize = 32_768;
+
 /// Size of one DHT record. Larger data is split.
 pub const RECORD_BYTES_MAX: usize = 256 * 1024;
 /// Owners of one record.
 pub const OWNERS_MAX: usize = 20;
 /// Lifetime of a record from outside unless it is put again: one day as in Kademlia's paper, plus one in reserve.
 pub const RECORD_LIFE_MS_MAX: u64 = 48 * 3_600 * 1_000;
-/// Lifetime of a tombstone. It prevents the return of deleted values from owners that were away for less than a month.
+/// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
+/// laptop that is found in a drawer; a member that is off for ever must not fill the owners' memory.
+pub const TOMBSTONE_LIFE_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
+/// Uptime for which a tombstone is kept after every member has been in sync. It covers a home that is restored from last
+/// month's backup.
 pub const TOMBSTONE_LIFE_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// Overhead of a record on its owner besides its value, rounded up: index row, key and id.
 pub const RECORD_OVERHEAD_BYTES: usize = 256;

@@ -67,8 +67,8 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Milliseconds since 1970 by a node's wall clock. It orders concurrent writes and expires grants; safety never depends
-/// on it.
+/// Milliseconds since 1970 by a node's wall clock. It orders concurrent writes, hides expired values and ends grants.
+/// It deletes nothing: see [`Uptime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime {
@@ -89,5 +89,59 @@ impl WallTime {
     /// This time plus `ms` milliseconds.
     pub const fn plus_ms(self, ms: u64) -> Self {
         WallTime { unix_ms: self.unix_ms.saturating_add(ms) }
+    }
+}
+
+/// How long a node has run, by its monotonic clock, summed over its processes. No wall clock affects it, and it never
+/// advances by more than the time that really passes, so it can decide what can't be undone. Not comparable between nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Uptime {
+    nanos: u64,
+}
+
+impl Uptime {
+    /// The node's first start.
+    pub const ZERO: Uptime = Uptime { nanos: 0 };
+
+    /// This uptime plus `ms` milliseconds.
+    pub const fn plus_ms(self, ms: u64) -> Self {
+        Uptime { nanos: self.nanos.saturating_add(ms.saturating_mul(1_000_000)) }
+    }
+
+    /// The time since `earlier`; zero if it is in the future.
+    pub const fn since(self, earlier: Uptime) -> Duration {
+        Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
+    }
+}
+
+impl Add<Duration> for Uptime {
+    type Output = Uptime;
+    fn add(self, d: Duration) -> Uptime {
+        Uptime { nanos: (Moment::from_nanos(self.nanos) + d).as_nanos() }
+    }
+}
+
+/// Converts between the [`Moment`]s of one process and its node's [`Uptime`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UptimeClock {
+    started: Moment,
+    before: Uptime,
+}
+
+impl UptimeClock {
+    /// The clock of a process that `started` then, after earlier ones had run for `before`.
+    pub const fn new(started: Moment, before: Uptime) -> Self {
+        UptimeClock { started, before }
+    }
+
+    /// The uptime at a moment of this process.
+    pub fn at(self, now: Moment) -> Uptime {
+        self.before + now.since(self.started)
+    }
+
+    /// The moment of an uptime; the start of this process if it is earlier.
+    pub fn moment_of(self, uptime: Uptime) -> Moment {
+        self.started + uptime.since(self.before)
     }
 }

@@ -145,7 +145,7 @@ impl Cell {
         let gone = self.remove(&entry.removed, account);
         if let Effect::Lend { lent, lease } = &entry.effect {
             if !doomed {
-                self.rest_mut().leases.insert(entry.dot, *lease, entry.hlc.millis(), account);
+                self.rest_mut().leases.insert(entry.dot, *lease, account);
             }
             return self.bring(&lent.effect(), gone, entry, doomed, account);
         }
@@ -322,11 +322,7 @@ impl Cell {
                 self.rest_mut().counter.join(replica, Share { run, floor }, account);
             }
             Part::Flag { dot } => self.rest_mut().flag.insert(dot, account),
-            Part::Lease { dot, lease } => {
-                // A register's value, which comes before its lease, has the time of the write.
-                let written = self.register.written(dot).unwrap_or_else(|| dot.replica.generation.opened());
-                self.rest_mut().leases.insert(dot, lease, written.unix_ms(), account);
-            }
+            Part::Lease { dot, lease } => self.rest_mut().leases.insert(dot, lease, account),
         }
         self.tidy();
     }

@@ -268,7 +268,10 @@ mod tests {
             Effect::Remove,
             Effect::Enable,
             Effect::Lend { lent: Lent::Flag, lease: Lease::Life },
-            Effect::Lend { lent: Lent::Value(large.clone()), lease: Lease::Until { unix_ms: u64::MAX } },
+            Effect::Lend {
+                lent: Lent::Value(large.clone()),
+                lease: Lease::Until { unix_ms: u64::MAX, ttl_ms: u64::MAX },
+            },
             Effect::Set { value: large.clone() },
             Effect::Add { element: large },
             Effect::Count { run },

@@ -55,7 +55,7 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, terms: &Terms) -> Vec<Expiry> {
 /// The longer of two leases. `None` is a write without a lease.
 fn longer(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
     let end = |lease: &Lease| match lease {
-        Lease::Until { unix_ms } => Some(*unix_ms),
+        Lease::Until { unix_ms, .. } => Some(*unix_ms),
         Lease::Life => None,
     };
     Some(std::cmp::max_by_key(one?, other?, end))

@@ -6,15 +6,14 @@
 //! member), and only that removes it everywhere. So replicas whose clocks differ may show different things for a moment,
 //! and hold the same state all along: digests do not depend on the time.
 //!
-//! # Clocks of other machines
+//! # Wall clocks only hide
 //!
-//! A lease names its end by the clock of its writer, which may be wrong by months. So a replica never waits longer than the
-//! *length* of the lease, counted by its own clock from the moment when the lease arrived here, whatever the end says. The
-//! length is the end less the time at which the writer wrote: an entry has that time, and so has a register's value. The
-//! elements and flags of whole cells do not have it; there the start of the writing process stands for it, so that such a
-//! lease may last longer by the time for which that process had run. After a restart leases arrive anew, from the disk.
+//! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the end only hides the
+//! dot, which is shown again if the clock is set back. Each replica also measures the ttl from the lease's arrival, in its
+//! [`Uptime`]. Once that has passed the lease is *elapsed*: its dot is hidden whatever the end says, and may be deleted.
+//! [`LeaseAges`] carries the measurement over a restart.
 //!
-//! Of a writer whose clock is behind, a lease ends early for everybody else: it cannot be told from one that arrived late.
+//! Of a writer whose clock is behind, a lease is hidden early on other replicas: it looks like one that arrived late.
 //!
 //! # Hidden dots and new writes
 //!
@@ -22,12 +21,17 @@
 //! beside the new one; and so it does with what is hidden above and beneath, where only a map has room for both. The other
 //! elements of a set stay: their writer may still be present for other readers.
 
+mod ages;
+
+pub use ages::LeaseAges;
+
 use crate::account::{Account, Item};
 use crate::{Cell, Dot, Dots, Effect};
-use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value, WallTime};
+use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// How long a write is to stand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +49,8 @@ pub enum Lease {
     Until {
         /// Milliseconds since 1970, by the writer's clock.
         unix_ms: u64,
+        /// Milliseconds from the write to the end.
+        ttl_ms: u64,
     },
     /// As long as the process life that wrote it is a member, as the reader sees it.
     Life,
@@ -91,12 +97,11 @@ impl Lent {
 
 impl Lease {
     pub(crate) fn term(self, key: &Key, dot: Dot) -> Digest {
-        let until = match self {
-            Lease::Until { unix_ms } => Some(unix_ms),
-            Lease::Life => None,
-        };
-        let item = Item::of_key("chinwag lease", key).dot(dot).number(u64::from(until.is_some()));
-        item.number(until.unwrap_or(0)).digest()
+        let item = Item::of_key("chinwag lease", key).dot(dot);
+        match self {
+            Lease::Until { unix_ms, ttl_ms } => item.number(1).number(unix_ms).number(ttl_ms).digest(),
+            Lease::Life => item.number(0).number(0).digest(),
+        }
     }
 }
 
@@ -104,17 +109,16 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases(BTreeMap<Dot, Lease>);
 
-/// In the cell, and in both maps of [`Terms`].
+/// In the cell, and in the indexes of [`Terms`].
 const LEASE_BYTES: usize =
-    3 * size_of::<Dot>() + size_of::<Lease>() + size_of::<u64>() + size_of::<Key>() + size_of::<End>();
+    4 * size_of::<Dot>() + size_of::<Lease>() + 2 * size_of::<u64>() + size_of::<Key>() + size_of::<End>();
 
 /// A lease that came into a cell or went from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaseChange {
     dot: Dot,
     lease: Lease,
-    /// When it was written, by its writer's clock, in milliseconds since 1970; none if it went.
-    written: Option<u64>,
+    is_added: bool,
 }
 
 impl Leases {
@@ -126,20 +130,19 @@ impl Leases {
         self.0.iter().map(|(dot, lease)| (*dot, *lease))
     }
 
-    /// `written` is the time of the write by its writer's clock, in milliseconds since 1970.
-    pub(crate) fn insert(&mut self, dot: Dot, lease: Lease, written: u64, account: &mut Account<'_>) {
+    pub(crate) fn insert(&mut self, dot: Dot, lease: Lease, account: &mut Account<'_>) {
         if self.0.contains_key(&dot) {
             return;
         }
         self.0.insert(dot, lease);
         account.add(|key| lease.term(key, dot), LEASE_BYTES);
-        account.leases.push(LeaseChange { dot, lease, written: Some(written) });
+        account.leases.push(LeaseChange { dot, lease, is_added: true });
     }
 
     pub(crate) fn remove(&mut self, dot: Dot, account: &mut Account<'_>) {
         if let Some(lease) = self.0.remove(&dot) {
             account.subtract(|key| lease.term(key, dot), LEASE_BYTES);
-            account.leases.push(LeaseChange { dot, lease, written: None });
+            account.leases.push(LeaseChange { dot, lease, is_added: false });
         }
     }
 }
@@ -149,102 +152,93 @@ impl Leases {
 pub(crate) struct Terms {
     /// This replica's clock, in milliseconds since 1970; zero until it is known.
     now: u64,
+    uptime: Uptime,
     /// The process life of each node that is a member.
     present: BTreeMap<NodeId, Generation>,
-    /// When each lease with an end is over here.
+    /// The leases with an end.
     ends: BTreeMap<Dot, End>,
-    /// The same leases in the order of their ends, with their keys.
-    until: BTreeMap<(u64, Dot), Key>,
-    /// Leases that are over although their writers' ends have not come. Hardly any, so that a large cell is quickly judged.
-    cut_short: BTreeSet<Dot>,
+    /// The same leases in the order of their ends by the wall clock.
+    until: BTreeSet<(u64, Dot)>,
+    /// The same leases in the order in which their ttl elapses, with their keys.
+    due: BTreeMap<(Uptime, Dot), Key>,
+    /// Leases whose ttl has elapsed. They are deleted soon, so this is smaller and quicker to search than `ends`.
+    elapsed: BTreeSet<Dot>,
     /// Leases that last as long as a process life, with their keys.
     lives: BTreeMap<Dot, Key>,
 }
 
-/// When a lease is over at this replica: at its writer's end, and at the latest its length after it arrived.
+/// When a lease is over at this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct End {
-    /// By the writer's clock.
+    /// By the writer's wall clock.
     until: u64,
-    /// By this replica's clock; zero as long as that is not known.
-    arrived: u64,
-    length: u64,
+    arrived: Uptime,
+    ttl_ms: u64,
 }
 
 impl End {
-    fn at(&self) -> u64 {
-        match self.arrived {
-            0 => self.until,
-            arrived => self.until.min(arrived.saturating_add(self.length)),
-        }
+    fn due(&self) -> Uptime {
+        self.arrived.plus_ms(self.ttl_ms)
     }
 }
 
-/// A clock that went back by no more than this stands still instead: readings jitter.
-const CLOCK_SET_BACK_MS: u64 = 1_000;
+/// Wall-clock readings jitter by this much. A clock that went back by no more stands still instead.
+const CLOCK_JITTER_MS: u64 = 1_000;
 
 impl Terms {
     pub(crate) fn exchange(&mut self, key: &Key, changes: &[LeaseChange]) {
-        for LeaseChange { dot, lease, written } in changes {
-            match (lease, written) {
-                (Lease::Until { unix_ms: until }, Some(written)) => {
-                    // Of a writer whose clock was set back meanwhile the length is not known.
-                    let length = until.checked_sub(*written).unwrap_or(u64::MAX);
-                    let end = End { until: *until, arrived: self.now, length };
-                    self.ends.insert(*dot, end);
-                    self.until.insert((end.at(), *dot), key.clone());
-                    if end.at() <= self.now && *until > self.now {
-                        self.cut_short.insert(*dot);
-                    }
+        for &LeaseChange { dot, lease, is_added } in changes {
+            match (lease, is_added) {
+                (Lease::Until { unix_ms: until, ttl_ms }, true) => {
+                    self.insert(dot, key.clone(), End { until, arrived: self.uptime, ttl_ms });
                 }
-                (Lease::Until { .. }, None) => {
-                    if let Some(end) = self.ends.remove(dot) {
-                        self.until.remove(&(end.at(), *dot));
-                        self.cut_short.remove(dot);
-                    }
-                }
-                (Lease::Life, Some(_)) => drop(self.lives.insert(*dot, key.clone())),
-                (Lease::Life, None) => drop(self.lives.remove(dot)),
+                (Lease::Until { .. }, false) => self.remove(dot),
+                (Lease::Life, true) => drop(self.lives.insert(dot, key.clone())),
+                (Lease::Life, false) => drop(self.lives.remove(&dot)),
             }
         }
     }
 
-    /// Adds the leases of other cells, before the clock is known.
+    fn insert(&mut self, dot: Dot, key: Key, end: End) {
+        // A malicious member may use one dot for several keys.
+        self.remove(dot);
+        self.ends.insert(dot, end);
+        self.until.insert((end.until, dot));
+        self.due.insert((end.due(), dot), key);
+        if end.due() <= self.uptime {
+            self.elapsed.insert(dot);
+        }
+    }
+
+    fn remove(&mut self, dot: Dot) {
+        if let Some(end) = self.ends.remove(&dot) {
+            self.until.remove(&(end.until, dot));
+            self.due.remove(&(end.due(), dot));
+            self.elapsed.remove(&dot);
+        }
+    }
+
+    /// Adds the leases of other cells, before any time has passed.
     pub(crate) fn append(&mut self, other: Terms) {
         self.ends.extend(other.ends);
         self.until.extend(other.until);
+        self.due.extend(other.due);
+        self.elapsed.extend(other.elapsed);
         self.lives.extend(other.lives);
     }
 
-    /// The clock reads `now`. If it is known only since now, or was set back, the time since a lease arrived stays what it was.
+    /// The wall clock reads `now`.
     pub(crate) fn pass_time(&mut self, now: u64) {
-        let before = self.now;
-        if now < before && before - now <= CLOCK_SET_BACK_MS {
-            return;
-        }
-        self.now = now;
-        if before != 0 && before <= now {
-            self.look_for_cut_short(before + 1);
-        } else {
-            self.cut_short.clear();
-            for ((_, dot), key) in std::mem::take(&mut self.until) {
-                let Some(end) = self.ends.get_mut(&dot) else { continue };
-                end.arrived = if before == 0 { now } else { now.saturating_sub(before - end.arrived).max(1) };
-                self.until.insert((end.at(), dot), key);
-            }
-            self.look_for_cut_short(0);
+        if now > self.now || self.now - now > CLOCK_JITTER_MS {
+            self.now = now;
         }
     }
 
-    /// Notes leases that are over since `from` by their length alone.
-    fn look_for_cut_short(&mut self, from: u64) {
-        if from <= self.now {
-            let over = self
-                .until
-                .range((from, FIRST)..(self.now.saturating_add(1), FIRST))
-                .map(|((_, dot), _)| *dot);
-            let is_early = |dot: &Dot| self.ends.get(dot).is_some_and(|end| end.until > self.now);
-            self.cut_short.extend(over.filter(is_early));
+    pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
+        if uptime > self.uptime {
+            let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
+            self.elapsed.extend(elapsed.map(|((_, dot), _)| *dot));
+            self.uptime = uptime;
         }
     }
 
@@ -262,7 +256,7 @@ impl Terms {
 
     fn is_over(&self, dot: Dot, lease: Lease) -> bool {
         match lease {
-            Lease::Until { unix_ms } => unix_ms <= self.now || self.cut_short.contains(&dot),
+            Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
             Lease::Life => !self.is_present(dot.replica),
         }
     }
@@ -270,6 +264,25 @@ impl Terms {
     /// The dots of a cell that are not shown.
     pub(crate) fn hidden(&self, cell: &Cell) -> Dots {
         cell.leases().filter(|(dot, lease)| self.is_over(*dot, *lease)).map(|(dot, _)| dot).collect()
+    }
+
+    /// The dots of a cell that one write may delete along with `dot`, whose lease is over for good: those with an elapsed ttl,
+    /// and, if `dot` has ended with its process life, those that are bound to the same life.
+    pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
+        let life =
+            self.lives.contains_key(&dot).then_some(dot.replica).filter(|life| !self.is_present(*life));
+        let is_deletable = |(other, lease): &(Dot, Lease)| match lease {
+            Lease::Until { .. } => self.elapsed.contains(other),
+            Lease::Life => life == Some(other.replica),
+        };
+        cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
+    }
+
+    /// When a lease that ends at `until` will be hidden, by this replica's wall clock: earlier if its ttl elapses before.
+    fn hidden_at(&self, dot: Dot, until: u64) -> u64 {
+        let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
+        let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));
+        due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
     }
 
     /// What of a cell is shown.
@@ -284,7 +297,12 @@ impl Terms {
 
     /// A dot's lease with the end that it has by this replica's clock.
     pub(crate) fn by_local_clock(&self, dot: Dot, lease: Lease) -> Lease {
-        self.ends.get(&dot).map_or(lease, |end| Lease::Until { unix_ms: end.at() })
+        match lease {
+            Lease::Until { unix_ms, ttl_ms } => {
+                Lease::Until { unix_ms: self.hidden_at(dot, unix_ms), ttl_ms }
+            }
+            Lease::Life => Lease::Life,
+        }
     }
 
     /// When the first of these cells' leases is over that aren't yet, and whether one lasts as long as a process life.
@@ -292,8 +310,8 @@ impl Terms {
         let (mut first, mut for_life) = (None, false);
         for (dot, lease) in cells.flat_map(Cell::leases).filter(|(dot, lease)| !self.is_over(*dot, *lease)) {
             match lease {
-                Lease::Until { unix_ms } => {
-                    let end = self.ends.get(&dot).map_or(unix_ms, End::at);
+                Lease::Until { unix_ms, .. } => {
+                    let end = self.hidden_at(dot, unix_ms);
                     first = Some(first.map_or(end, |first: u64| first.min(end)));
                 }
                 Lease::Life => for_life = true,
@@ -304,12 +322,17 @@ impl Terms {
 
     pub(crate) fn next_expiry(&self) -> Option<WallTime> {
         let from = (self.now.saturating_add(1), FIRST);
-        self.until.range(from..).next().map(|((unix_ms, _), _)| WallTime::from_unix_ms(*unix_ms))
+        self.until.range(from..).next().map(|(unix_ms, _)| WallTime::from_unix_ms(*unix_ms))
     }
 
-    pub(crate) fn expired(&self) -> impl Iterator<Item = (&Key, Dot, u64)> {
-        let over = self.until.range(..(self.now.saturating_add(1), FIRST));
-        over.map(|((until, dot), key)| (key, *dot, *until))
+    pub(crate) fn next_due(&self) -> Option<Uptime> {
+        let from = (self.uptime + Duration::from_nanos(1), FIRST);
+        self.due.range(from..).next().map(|((due, _), _)| *due)
+    }
+
+    pub(crate) fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
+        let elapsed = self.due.iter().take_while(|((due, _), _)| *due <= self.uptime);
+        elapsed.map(|((due, dot), key)| (key, *dot, self.uptime.since(*due)))
     }
 
     pub(crate) fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
@@ -319,25 +342,19 @@ impl Terms {
     /// Whether the indexes of all leases agree with the cells.
     #[cfg(test)]
     pub(crate) fn are_those_of<'a>(&self, cells: impl Iterator<Item = (&'a Key, &'a Cell)>) -> bool {
-        let (mut until, mut lives) = (BTreeMap::new(), BTreeMap::new());
+        let mut rebuilt = Terms { uptime: self.uptime, ..Terms::default() };
         for (key, (dot, lease)) in cells.flat_map(|(key, cell)| cell.leases().map(move |lease| (key, lease)))
         {
             match lease {
-                Lease::Until { unix_ms } => {
-                    let end = self.ends.get(&dot).filter(|end| end.until == unix_ms);
-                    drop(until.insert((end.map_or(0, End::at), dot), key.clone()));
+                Lease::Until { unix_ms: until, ttl_ms } => {
+                    let arrived = self.ends.get(&dot).map_or(Uptime::ZERO, |end| end.arrived);
+                    rebuilt.insert(dot, key.clone(), End { until, arrived, ttl_ms });
                 }
-                Lease::Life => drop(lives.insert(dot, key.clone())),
+                Lease::Life => drop(rebuilt.lives.insert(dot, key.clone())),
             }
         }
-        let is_judged = |((at, dot), _): (&(u64, Dot), &Key)| {
-            let lease = Lease::Until { unix_ms: self.ends.get(dot).map_or(0, |end| end.until) };
-            self.is_over(*dot, lease) == (*at <= self.now)
-        };
-        until.iter().all(is_judged)
-            && until.len() == self.ends.len()
-            && until == self.until
-            && lives == self.lives
+        let Terms { ends, until, due, elapsed, lives, .. } = &rebuilt;
+        (ends, until, due, elapsed, lives) == (&self.ends, &self.until, &self.due, &self.elapsed, &self.lives)
     }
 }
 

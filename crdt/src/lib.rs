@@ -106,7 +106,7 @@ pub use entry::{Effect, Entry, Refusal, Run};
 pub use expiry::Expiry;
 pub use hlc::{Hlc, HlcClock};
 pub use index::CellId;
-pub use lease::{Lease, Lent, Term};
+pub use lease::{Lease, LeaseAges, Lent, Term};
 pub use op::{Kind, Op, OpError, Outcome};
 pub use read::{Read, Sibling};
 pub use replaced::Replaced;

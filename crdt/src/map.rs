@@ -181,6 +181,11 @@ impl<'a> Preview<'a> {
         self.cells.terms().shown(key, self.staging.view(key, self.cells))
     }
 
+    /// The dots of a key that may be deleted along with `dot`, whose lease is over for good.
+    pub(crate) fn deletable(&mut self, key: &Key, dot: Dot) -> Dots {
+        self.cells.terms().deletable(self.staging.view(key, self.cells), dot)
+    }
+
     /// The dots of a key that will be present but hidden.
     pub(crate) fn hidden(&mut self, key: &Key) -> Dots {
         self.cells.terms().hidden(self.staging.view(key, self.cells))

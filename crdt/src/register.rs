@@ -7,7 +7,7 @@ use crate::account::{Account, Item};
 use crate::mark::Mark;
 use crate::read::{Read, Sibling};
 use crate::{Dot, Hlc};
-use chinwag_base::{Digest, Key, Value, WallTime};
+use chinwag_base::{Digest, Key, Value};
 use std::cmp::Reverse;
 
 /// Usually a single value, which needs no allocation.
@@ -75,11 +75,6 @@ impl Register {
 
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.stored().iter().map(Stored::dot)
-    }
-
-    /// When the value with this dot was written, by its writer's clock.
-    pub(crate) fn written(&self, dot: Dot) -> Option<WallTime> {
-        self.find(dot).ok().map(|at| self.stored()[at].hlc.wall())
     }
 
     pub(crate) fn insert(&mut self, Sibling { value, hlc, dot }: Sibling, account: &mut Account<'_>) {

@@ -11,7 +11,7 @@
 //! Only this file changes a replica. Its parts receive what they need as arguments, and other files read it.
 
 use crate::audit::Audit;
-use crate::lease::some_of;
+use crate::lease::{LeaseAges, some_of};
 use crate::log::Log;
 use crate::map::Preview;
 use crate::op::Plan;
@@ -27,9 +27,10 @@ use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, LIVES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
     STATE_BYTES_MAX,
 };
-use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value, WallTime};
+use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// All keys, as seen by one process life of one node.
 ///
@@ -235,17 +236,18 @@ impl Replica {
         Ok(dot)
     }
 
-    /// Stages the deletion of a write whose lease has expired. `None` if it is already removed, or a removal is staged.
+    /// Stages the deletion of a write whose ttl has elapsed or whose process life is over. `None` if that isn't so, if it is
+    /// already removed, or if a removal is staged.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
-        let hidden = self.preview().hidden(key);
-        if !hidden.contains(dot) {
+        let over = self.preview().deletable(key, dot);
+        if !over.contains(dot) {
             return Ok(None);
         }
-        let hidden = some_of(hidden, dot);
+        let over = some_of(over, dot);
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
-        self.stage_plan(key.clone(), (Effect::Delete, hidden), 1, wall).map(Some)
+        self.stage_plan(key.clone(), (Effect::Delete, over), 1, wall).map(Some)
     }
 
     /// Stages a received bundle: all entries that aren't here, or none. Kinds are not checked: different ones become a visible
@@ -357,7 +359,7 @@ impl Replica {
 fn lend(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
     let lent = Lent::of(effect).ok_or_else(|| OpError::NotForATime { key: key.clone() })?;
     let lease = match term {
-        Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms) },
+        Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
         Term::Life => Lease::Life,
     };
     Ok(Effect::Lend { lent, lease })
@@ -591,6 +593,21 @@ impl Replica {
         self.cells.terms_mut().pass_time(wall.unix_ms());
     }
 
+    /// The node has run for `uptime`: hides the leases whose ttl has elapsed, and allows their deletion.
+    pub fn pass_uptime(&mut self, uptime: Uptime) {
+        self.cells.terms_mut().pass_uptime(uptime);
+    }
+
+    /// How old the leases are, to be stored for the next process.
+    pub fn lease_ages(&self) -> LeaseAges {
+        self.cells.terms().ages()
+    }
+
+    /// Restores the uptime and the ages of the recovered leases, at the end of start-up.
+    pub fn recover_lease_ages(&mut self, ages: &LeaseAges) {
+        self.cells.terms_mut().recover_ages(ages);
+    }
+
     /// Sets which process life of a node is a member now; none if no life is. Our own always is.
     pub fn set_present(&mut self, node: NodeId, life: Option<Generation>) {
         if node != self.me.node {
@@ -598,14 +615,18 @@ impl Replica {
         }
     }
 
-    /// When the next lease is over, by this replica's clock.
+    /// When the next lease ends by the wall clock.
     pub fn next_expiry(&self) -> Option<WallTime> {
         self.cells.terms().next_expiry()
     }
 
-    /// Writes whose leases are over, each with its key and with the end of the lease by this replica's clock, in milliseconds
-    /// since 1970; the oldest first.
-    pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, u64)> {
+    /// When the ttl of the next lease elapses.
+    pub fn next_due(&self) -> Option<Uptime> {
+        self.cells.terms().next_due()
+    }
+
+    /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
+    pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
         self.cells.terms().expired()
     }
 

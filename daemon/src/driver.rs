@@ -4,6 +4,7 @@
 //! waited, and only then does a timer run. Otherwise a laptop that wakes up would suspect all members.
 
 use crate::admit::Door;
+use crate::ages::AgesFile;
 use crate::budgets::Budgets;
 use crate::clock::{self, Timer};
 use crate::gauges::Gauges;
@@ -111,6 +112,7 @@ pub(crate) struct Driver {
     pub(crate) records_stored: mpsc::UnboundedReceiver<RecordsStored>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) observer: Observer,
+    pub(crate) ages: AgesFile,
     pub(crate) recorder: Recorder,
     pub(crate) gauges: Arc<Mutex<Gauges>>,
     pub(crate) progress: Progress,
@@ -171,6 +173,9 @@ impl Driver {
                 self.follow_replication(now);
                 self.cancel_abandoned(now);
                 self.announce(now);
+                if self.ages.is_due(now) {
+                    self.ages.save(now, self.node.ages(now)).await;
+                }
                 next_wall = now + WALL_EVERY;
             }
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
@@ -244,6 +249,9 @@ impl Driver {
         if let Some(members) = self.members {
             members.close().await;
         }
+        let now = clock::now();
+        let ages = self.node.ages(now);
+        self.ages.close(now, ages).await;
         // Nothing comes after this: what the node had to keep has been handed over.
         self.storage.close();
         self.records.close();

@@ -3,6 +3,7 @@
 //! A daemon that joins an overlay stops one engine and starts another on the same home, while its API stays.
 
 use crate::admit::Door;
+use crate::ages::AgesFile;
 use crate::clock;
 use crate::config::{Config, Listen, PORT, ProfileName};
 use crate::doctor::span;
@@ -153,9 +154,10 @@ impl Engine {
             None => None,
         };
 
+        let (ages_file, ages) = AgesFile::open(home.ages_path(), clock::now());
         let (node, build) = {
             let state = chinwag_gossip::Recovered::default();
-            let recovered = chinwag_node::Recovered { state, members, records: held.records };
+            let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
         let gauges = Arc::new(Mutex::new(Gauges::default()));
@@ -183,6 +185,7 @@ impl Engine {
             records_stored,
             commands: queue,
             observer,
+            ages: ages_file,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
             progress: driving.clone(),

@@ -13,6 +13,7 @@
 //! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
 //! | `door.redb` | blobs received through the open door | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
+//! | `ages` | how long the values that expire have been here | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
 //! | `config.toml` | settings, optional | |
@@ -395,6 +396,11 @@ impl Home {
             .into_iter()
             .filter(exists)
             .try_for_each(|file| self.remove(file))
+    }
+
+    /// The path of the ages of values that expire.
+    pub(crate) fn ages_path(&self) -> PathBuf {
+        self.dir.join("ages")
     }
 
     /// The path of the history.

@@ -20,6 +20,7 @@
 //! ```
 
 mod admit;
+mod ages;
 mod amount;
 mod budgets;
 mod clock;

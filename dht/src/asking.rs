@@ -42,8 +42,9 @@ impl Dht {
                 (self.plan_put(&key, edit, expires)?, RecordKey::Cell(key), quorum)
             }
             Ask::PutBlob { bytes, expires, quorum } => {
-                let record =
-                    Record::blob(bytes, self.me, self.wall()).until(expires).validate(self.wall())?;
+                let record = Record::blob(bytes, self.me, self.wall())
+                    .until(expires, self.wall())
+                    .validate(self.wall())?;
                 let record = record.into_record();
                 let key = record.key.clone();
                 (Work::Put(Put { record, again: None, beside: Cell::new() }), key, quorum)

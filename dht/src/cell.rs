@@ -218,7 +218,7 @@ impl Cell {
         self.items.is_empty()
     }
 
-    /// When its last live item expires. `None` for never; meaningless for a tombstone.
+    /// When its last live item expires. `None` for never, and for a tombstone.
     pub fn expires(&self) -> Option<WallTime> {
         let ends = self.items.values().map(|item| item.expires);
         ends.reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b))).flatten()

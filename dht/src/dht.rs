@@ -3,6 +3,7 @@
 use crate::commit::Commits;
 use crate::distance::Id;
 use crate::event::Event;
+use crate::expiry::Expiry;
 use crate::handoff::HandOff;
 use crate::held::Held;
 use crate::io::{Ask, AskError, Config, Input, LoadId, Member, Output, Reply, RequestId};
@@ -19,11 +20,6 @@ use chinwag_base::{Core, Moment, NodeId, ReplicaId, Role, WallTime};
 use chinwag_crdt::{HlcClock, Signer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-
-/// Expired records removed at once.
-const EXPIRE_AT_ONCE: usize = 256;
-/// Minimum interval of these removals, so that a failing disk isn't retried constantly.
-const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 
 /// Measurements of a connected peer.
 #[derive(Debug, Clone, Default)]
@@ -70,7 +66,7 @@ pub struct Dht {
     pub(crate) seen: Seen,
     pub(crate) hand_off: HandOff,
     pub(crate) is_leaving: bool,
-    expire_from: Moment,
+    pub(crate) expiry: Expiry,
     scrub_at: Moment,
     scrubbed: Option<Id>,
     outputs: VecDeque<Output>,
@@ -86,6 +82,7 @@ impl Dht {
         seed: u64,
         now: Moment,
     ) -> Self {
+        let uptime = records.iter().map(|held| held.retention.since).max().unwrap_or_default();
         let (mut store, mut commits) = (Store::new(config.limits), Commits::default());
         for mut held in records {
             let is_new = held.sign(&signer);
@@ -120,7 +117,7 @@ impl Dht {
             seen: Seen::default(),
             hand_off: HandOff::new(compare_at),
             is_leaving: false,
-            expire_from: now,
+            expiry: Expiry::new(now, uptime),
             scrub_at,
             scrubbed: None,
             outputs: VecDeque::new(),
@@ -136,6 +133,7 @@ impl Core for Dht {
 
     fn handle(&mut self, now: Moment, input: Input) {
         self.now = now;
+        self.store.set_uptime(self.uptime());
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
@@ -163,11 +161,7 @@ impl Core for Dht {
 
     fn next_deadline(&self) -> Option<Moment> {
         let scrub = (self.store.usage().blob_bytes > 0).then_some(self.scrub_at);
-        let (read, at) = self.wall;
-        let expire = self.store.next_end().map(|end| {
-            let left = Duration::from_millis(end.unix_ms().saturating_sub(read.unix_ms()));
-            (at + left).max(self.expire_from)
-        });
+        let expire = self.expiry_deadline();
         let parts = [self.operations.next_deadline(), self.hand_off.next_deadline(), scrub, expire];
         parts.into_iter().flatten().min()
     }
@@ -217,6 +211,12 @@ impl Dht {
         read.plus_ms(self.now.since(at).as_millis() as u64)
     }
 
+    /// When the wall clock will show `wall`, if it isn't set meanwhile.
+    pub(crate) fn moment_of(&self, wall: WallTime) -> Moment {
+        let (read, at) = self.wall;
+        at + Duration::from_millis(wall.unix_ms().saturating_sub(read.unix_ms()))
+    }
+
     pub(crate) fn owners(&self, id: &Id) -> Vec<NodeId> {
         self.placement.nearest(id, self.config.owners.min(OWNERS_MAX))
     }
@@ -260,7 +260,7 @@ impl Dht {
             self.scrub_at = self.now + self.config.scrub_every;
             self.scrub();
         }
-        self.expire();
+        self.tick_expiry();
     }
 
     fn on_message(&mut self, from: NodeId, message: Message) {
@@ -269,9 +269,9 @@ impl Dht {
             Message::Get { question, key, want } => self.on_get(from, question, &key, want),
             Message::Stored { question, verdict } => self.on_stored(from, question, verdict),
             Message::Got { question, found } => self.on_got(from, question, found),
-            Message::Compare { records, digest, urgent, answer, leaving } => {
+            Message::Compare { records, digest, urgent, answer, leaving, strays } => {
                 self.on_peer_leaving(from, leaving);
-                self.on_compare(from, (records, digest), urgent, answer);
+                self.on_compare(from, (records, digest), strays, urgent, answer);
             }
             Message::Offer { question, records, leaving } => {
                 self.on_peer_leaving(from, leaving);
@@ -388,19 +388,6 @@ impl Dht {
         match record.validate(self.wall()) {
             Ok(record) => self.stage(record, crate::commit::Waiter::Door),
             Err(why) => self.event(Event::Refused { from: None, key, why: why.to_string() }),
-        }
-    }
-
-    /// Removes expired records, a few at a time.
-    fn expire(&mut self) {
-        if self.expire_from > self.now {
-            return;
-        }
-        self.expire_from = self.now + EXPIRE_EVERY;
-        let ended = self.store.ended(self.wall(), EXPIRE_AT_ONCE);
-        let dropped = ended.into_iter().filter(|id| self.stage_end(*id)).count();
-        if dropped > 0 {
-            self.event(Event::Expired { records: dropped });
         }
     }
 

@@ -51,7 +51,7 @@ pub enum Event {
         /// Number of records.
         records: usize,
     },
-    /// Records expired.
+    /// Expired records or old tombstones were deleted.
     Expired {
         /// Number of records.
         records: usize,

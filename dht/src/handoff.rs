@@ -152,6 +152,7 @@ impl Dht {
             self.hand_off.compare_at = self.now + self.config.compare_every;
             if self.hand_off.is_counted() {
                 self.compare(false);
+                self.review_synced();
                 let owners: BTreeSet<NodeId> = self
                     .hand_off
                     .strays
@@ -288,9 +289,12 @@ impl Dht {
         }
     }
 
-    fn send_on(&mut self, peer: NodeId, id: Id, record: Record) {
+    fn send_on(&mut self, peer: NodeId, id: Id, mut record: Record) {
         let question = self.question();
-        let Some(digest) = self.store.digest(&id) else { return };
+        let Some((held, digest)) = self.store.get(&id, self.wall()).zip(self.store.digest(&id)) else {
+            return;
+        };
+        record.ttl_ms = held.retention.left_ms(self.uptime());
         if let Some(receiver) = self.hand_off.receivers.get_mut(&peer) {
             receiver.sent.insert(question, (id, digest));
             self.send(peer, Message::Put { question, record, passed_on: true });

@@ -2,8 +2,8 @@
 
 use crate::cell::{Cell, CellError};
 use crate::record::{Content, Record, RecordKey, ValidRecord};
-use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS};
-use chinwag_base::{Digest, NodeId, WallTime, codec};
+use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS_MAX};
+use chinwag_base::{Digest, NodeId, Uptime, WallTime, codec};
 use chinwag_crdt::Signer;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -29,19 +29,41 @@ pub struct Held {
     pub body: Body,
     /// The member whose quota it uses. See [`Record::publisher`].
     pub publisher: NodeId,
-    /// Its expiry.
+    /// When it is hidden.
     pub expires: Option<WallTime>,
+    /// How long it is kept if it is hidden or a tombstone.
+    pub retention: Retention,
+}
+
+/// How long a node keeps a row at least, by its own uptime.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    /// When the content arrived.
+    pub since: Uptime,
+    /// The duration from then on.
+    pub ttl_ms: u64,
+}
+
+impl Retention {
+    pub(crate) fn end(self) -> Uptime {
+        self.since.plus_ms(self.ttl_ms)
+    }
+
+    /// Milliseconds left at `now`, rounded up.
+    pub(crate) fn left_ms(self, now: Uptime) -> u64 {
+        self.end().since(now).as_nanos().div_ceil(1_000_000) as u64
+    }
 }
 
 impl Held {
     /// Splits a record into its row and a blob's bytes.
     pub fn of(record: ValidRecord) -> (Self, Option<Arc<[u8]>>) {
-        let Record { key, content, publisher, expires } = record.into_record();
+        let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
         let (body, blob) = match content {
             Content::Cell(cell) => (Body::Cell(cell), None),
             Content::Blob(bytes) => (Body::Blob { len: bytes.len() as u32 }, Some(bytes)),
         };
-        (Held { key, body, publisher, expires }, blob)
+        (Held { key, body, publisher, expires, retention: Retention { since: Uptime::ZERO, ttl_ms } }, blob)
     }
 
     /// The record, given a blob's bytes; `None` if they are needed and missing.
@@ -50,7 +72,8 @@ impl Held {
             Body::Cell(cell) => Content::Cell(cell.clone()),
             Body::Blob { .. } => Content::Blob(blob?),
         };
-        Some(Record { key: self.key.clone(), content, publisher: self.publisher, expires: self.expires })
+        let (publisher, expires, ttl_ms) = (self.publisher, self.expires, self.retention.ttl_ms);
+        Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms })
     }
 
     /// The cell, if it is one.
@@ -75,26 +98,35 @@ impl Held {
         is_new
     }
 
-    /// Joins another row of the same key into this one, at the time `now`.
+    /// Joins a row of the same key, which has just arrived, into this one. The retention covers every remaining value.
     ///
     /// # Errors
     /// If the cell would be too large; the row is unchanged.
-    pub fn join(&mut self, other: &Held, now: WallTime) -> Result<(), CellError> {
-        let tombstones = [&*self, other].into_iter().filter(|held| held.is_tombstone());
-        let gone_until = tombstones.filter_map(|held| held.expires).max();
+    pub fn join(&mut self, other: &Held) -> Result<(), CellError> {
+        let longer = std::cmp::max_by_key(other.retention, self.retention, |retention| retention.end());
         match (&mut self.body, &other.body) {
             (Body::Cell(mine), Body::Cell(theirs)) => {
+                let before = mine.clone();
                 mine.join(theirs)?;
-                self.expires = if mine.is_deleted() {
-                    // Two live cells that delete each other's values make a tombstone that starts now.
-                    Some(gone_until.unwrap_or_else(|| now.plus_ms(TOMBSTONE_LIFE_MS)))
+                if *mine == before {
+                    return Ok(());
+                }
+                self.retention = if mine.is_deleted() {
+                    Retention { since: other.retention.since, ttl_ms: TOMBSTONE_LIFE_MS_MAX }
+                } else if theirs.is_deleted() {
+                    self.retention
+                } else if mine.has_unseen_by(theirs) {
+                    longer
                 } else {
-                    mine.expires()
+                    other.retention
                 };
-                self.publisher = mine.publisher();
+                (self.expires, self.publisher) = (mine.expires(), mine.publisher());
             }
             // The later expiry wins, and none is the latest.
             _ => {
+                if self.expires.is_some() && self.expires != other.expires {
+                    self.retention = longer;
+                }
                 self.expires = self.expires.zip(other.expires).map(|(mine, theirs)| mine.max(theirs));
                 self.publisher = self.publisher.max(other.publisher);
             }
@@ -102,10 +134,9 @@ impl Held {
         Ok(())
     }
 
-    /// The digest that owners compare. It excludes a tombstone's expiry, which each owner computes by its own clock.
+    /// The digest that owners compare. It excludes the retention, which each owner measures itself.
     pub fn digest(&self) -> Digest {
-        let end = if self.is_tombstone() { None } else { self.expires };
-        Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, end)))
+        Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, self.expires)))
     }
 
     /// Its size in memory.
@@ -125,11 +156,11 @@ impl Held {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same.
-    pub(crate) fn entombed(&self) -> Option<Held> {
+    /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same cell.
+    pub(crate) fn entombed(&self, since: Uptime) -> Option<Held> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.entombed()?;
-        let expires = self.expires.map(|end| end.plus_ms(TOMBSTONE_LIFE_MS));
-        Some(Held { key: self.key.clone(), publisher: cell.publisher(), body: Body::Cell(cell), expires })
+        let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_LIFE_MS_MAX });
+        Some(Held { key: self.key.clone(), publisher, body: Body::Cell(cell), expires: None, retention })
     }
 }
 
@@ -163,7 +194,8 @@ mod tests {
         let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
         let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
         let key = RecordKey::Cell("motto".parse().unwrap());
-        let row = Held { key, publisher: cell.publisher(), body: Body::Cell(cell), expires: None };
+        let retention = Retention { since: Uptime::ZERO, ttl_ms: 0 };
+        let row = Held { key, publisher: cell.publisher(), body: Body::Cell(cell), expires: None, retention };
         let is_genuine = |held: &Held| held.to_record(None).unwrap().is_genuine(&Verifier::default(), HERE);
         assert!(!is_genuine(&row));
 

@@ -45,12 +45,14 @@
 //!   `rights.rs` decides about the authors.
 //! - An owner acknowledges a record only once it is durable.
 //! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the record.
+//! - The wall clock hides records, and deletes none (`expiry.rs`).
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
 mod cell;
 mod context;
 mod distance;
 mod event;
+mod expiry;
 mod held;
 mod io;
 mod message;
@@ -76,7 +78,8 @@ pub use context::Context;
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use held::{Body, Held};
+pub use expiry::Ages;
+pub use held::{Body, Held, Retention};
 pub use io::{
     Ask, AskError, Asked, BatchId, Config, Input, LoadId, Member, Outcome, Output, Reply, RequestId, Verdict,
 };

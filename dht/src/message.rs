@@ -59,6 +59,8 @@ pub enum Message {
         answer: bool,
         /// Whether the sender is leaving, and therefore no owner.
         leaving: bool,
+        /// Whether the sender may hold records that its sums don't cover.
+        strays: bool,
     },
     /// Offers records.
     Offer {

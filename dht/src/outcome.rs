@@ -211,7 +211,7 @@ impl Dht {
         });
         match result {
             Ok(Outcome::Found(Some(record))) => {
-                if let Ok(record) = record.until(expires).validate(self.wall()) {
+                if let Ok(record) = (Record { expires, ..record }).validate(self.wall()) {
                     self.stage(record, Waiter::Repair);
                 }
             }
@@ -272,7 +272,7 @@ pub(crate) fn merge(found: &mut Option<Record>, record: Record, wall: WallTime) 
     let joined = match (before.clone().validate(wall), record.validate(wall)) {
         (Ok(mine), Ok(theirs)) => {
             let ((mut mine, blob), (theirs, _)) = (Held::of(mine), Held::of(theirs));
-            match mine.join(&theirs, wall) {
+            match mine.join(&theirs) {
                 Ok(()) => mine.to_record(blob),
                 Err(_) => None,
             }

@@ -6,8 +6,7 @@
 //!
 //! - Cells merge ([`crate::cell`]). A cell without live items is a tombstone.
 //! - Blobs are equal, because their name is their hash.
-//! - The later expiry wins. Tombstones expire [`TOMBSTONE_LIFE_MS`] after the delete, when every outdated copy has
-//!   expired or has been joined with the tombstone.
+//! - The later expiry wins. A tombstone has none: `expiry.rs` says when it is deleted.
 //!
 //! Blobs can't be deleted, because other members may have put the same bytes. They expire.
 //!
@@ -19,7 +18,9 @@
 
 use crate::cell::Cell;
 use crate::distance::Id;
-use chinwag_base::limits::{JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX, RECORD_LIFE_MS_MAX, TOMBSTONE_LIFE_MS};
+use chinwag_base::limits::{
+    JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX, RECORD_LIFE_MS_MAX, TOMBSTONE_LIFE_MS_MAX,
+};
 use chinwag_base::{BlobHash, Key, NodeId, OverlayId, WallTime};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
@@ -111,8 +112,10 @@ pub struct Record {
     pub content: Content,
     /// The member whose quota it uses: of a blob the one that put it, of a cell see [`Cell::publisher`].
     pub publisher: NodeId,
-    /// Its expiry, by the wall clock of each holder; `None` for never. Tombstones always expire.
+    /// When each holder hides it, by its own wall clock; `None` for never, and for a tombstone.
     pub expires: Option<WallTime>,
+    /// For how long the receiver keeps it at least, whatever its wall clock says.
+    pub ttl_ms: u64,
 }
 
 /// Why a record is invalid, regardless of the store's content.
@@ -150,21 +153,21 @@ impl Record {
         let bytes = bytes.into();
         let key = RecordKey::Blob(BlobHash::of(&bytes));
         let expires = Some(now.plus_ms(RECORD_LIFE_MS_MAX));
-        Record { key, content: Content::Blob(bytes), publisher, expires }
+        Record { key, content: Content::Blob(bytes), publisher, expires, ttl_ms: RECORD_LIFE_MS_MAX }
     }
 
-    /// A record for a cell or a change of one. Without live items it is a tombstone, with its own expiry; otherwise it
-    /// expires with the cell.
+    /// A record for a cell or a change of one. Without live items it is a tombstone; otherwise it expires with the cell.
     pub fn cell(key: Key, cell: Cell, now: WallTime) -> Self {
         let publisher = cell.publisher();
-        let expires = if cell.is_deleted() { Some(now.plus_ms(TOMBSTONE_LIFE_MS)) } else { cell.expires() };
-        Record { key: RecordKey::Cell(key), content: Content::Cell(cell), publisher, expires }
+        let expires = cell.expires();
+        let ttl_ms = if cell.is_deleted() { TOMBSTONE_LIFE_MS_MAX } else { ms_until(expires, now) };
+        Record { key: RecordKey::Cell(key), content: Content::Cell(cell), publisher, expires, ttl_ms }
     }
 
     /// Changes the expiry of a blob. A cell has its own.
-    pub fn until(mut self, expires: Option<WallTime>) -> Self {
+    pub fn until(mut self, expires: Option<WallTime>, now: WallTime) -> Self {
         if let Content::Blob(_) = self.content {
-            self.expires = expires;
+            (self.expires, self.ttl_ms) = (expires, ms_until(expires, now));
         }
         self
     }
@@ -202,9 +205,7 @@ impl Record {
         }
         if let Content::Cell(cell) = &self.content {
             self.publisher = cell.publisher();
-            if !cell.is_deleted() {
-                self.expires = cell.expires();
-            }
+            self.expires = cell.expires();
         }
         if let Some(expires) = self.expires
             && expires <= now
@@ -212,10 +213,7 @@ impl Record {
             return Err(RecordError::Expired { since_ms: now.unix_ms() - expires.unix_ms() });
         }
         if self.is_tombstone() {
-            // Not refused, because the deleting writer's clock may be ahead; but a tombstone can't occupy memory for
-            // longer.
-            let latest = now.plus_ms(TOMBSTONE_LIFE_MS);
-            self.expires = Some(self.expires.map_or(latest, |expires| expires.min(latest)));
+            self.ttl_ms = self.ttl_ms.min(TOMBSTONE_LIFE_MS_MAX);
         }
         if let (RecordKey::Blob(named), Content::Blob(bytes)) = (&self.key, &self.content) {
             let actual = BlobHash::of(bytes);
@@ -225,6 +223,11 @@ impl Record {
         }
         Ok(ValidRecord(self))
     }
+}
+
+/// Zero without an expiry.
+fn ms_until(expires: Option<WallTime>, now: WallTime) -> u64 {
+    expires.map_or(0, |expires| expires.unix_ms().saturating_sub(now.unix_ms()))
 }
 
 impl Content {
@@ -283,7 +286,7 @@ mod tests {
         let gone = cell.plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
         for record in [
             Record::blob(*b"hello", node(1), NOW),
-            Record::blob(*b"hello", node(1), NOW).until(None),
+            Record::blob(*b"hello", node(1), NOW).until(None, NOW),
             Record::cell(key("app/config"), cell, NOW),
             Record::cell(key("app/config"), gone, NOW),
         ] {
@@ -311,14 +314,11 @@ mod tests {
         let large = Record::blob(vec![0; len], node(1), NOW);
         assert_eq!(large.validate(NOW), Err(RecordError::TooLarge { len }));
 
-        let past = blob.until(Some(NOW));
+        let past = blob.until(Some(NOW), NOW);
         assert_eq!(past.validate(NOW), Err(RecordError::Expired { since_ms: 0 }));
         let gone = put(1, 1, "x").plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
-        for expires in [None, Some(NOW.plus_ms(2 * TOMBSTONE_LIFE_MS))] {
-            let forever = Record { expires, ..cell(gone.clone()) };
-            let kept = forever.validate(NOW).unwrap().expires;
-            assert_eq!(kept, Some(NOW.plus_ms(TOMBSTONE_LIFE_MS)), "no tombstone is kept for longer");
-        }
+        let kept = Record { expires: Some(NOW), ttl_ms: u64::MAX, ..cell(gone) }.validate(NOW).unwrap();
+        assert_eq!((kept.expires, kept.ttl_ms), (None, TOMBSTONE_LIFE_MS_MAX), "the bound of a tombstone");
     }
 
     #[test]
@@ -376,7 +376,7 @@ mod tests {
             if let Ok(valid) = record.validate(NOW) {
                 prop_assert!(valid.content.len() <= JOINED_CELL_BYTES_MAX);
                 prop_assert!(valid.expires.is_none_or(|expires| expires > NOW));
-                prop_assert!(!valid.is_tombstone() || valid.expires.is_some());
+                prop_assert!(!valid.is_tombstone() || valid.ttl_ms <= TOMBSTONE_LIFE_MS_MAX);
                 if let (RecordKey::Blob(hash), Content::Blob(bytes)) = (&valid.key, &valid.content) {
                     prop_assert_eq!(BlobHash::of(bytes), *hash);
                 }

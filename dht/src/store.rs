@@ -5,16 +5,23 @@
 //!
 //! A change is *staged* until its batch is durable. Puts join the staged state, reads see only the durable one, and a
 //! batch that the disk refuses leaves the store unchanged.
+//!
+//! An expired row is *hidden* until it is deleted (`expiry.rs`). Readers and other owners then see only its tombstone, if it
+//! has replaced values, and otherwise nothing.
+
+mod deadlines;
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
-use crate::held::Held;
+use crate::held::{Held, Retention};
 use crate::record::ValidRecord;
 use chinwag_base::limits::{
     BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
+    TOMBSTONE_LIFE_MS,
 };
-use chinwag_base::{Digest, NodeId, WallTime};
-use std::collections::{BTreeMap, BTreeSet};
+use chinwag_base::{Digest, NodeId, Uptime, WallTime};
+use deadlines::Deadlines;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -128,11 +135,13 @@ pub enum Change {
     Drop,
 }
 
-/// A durable row and its digest.
+/// A durable row.
 #[derive(Debug, Clone)]
 struct Row {
     held: Arc<Held>,
-    digest: Digest,
+    is_hidden: bool,
+    /// What other owners see of it, and the digest of that.
+    shown: Option<(Arc<Held>, Digest)>,
 }
 
 /// The records of an owner.
@@ -143,7 +152,9 @@ pub struct Store {
     rows: BTreeMap<Id, Row>,
     /// Changes waiting for the disk or being written.
     staged: BTreeMap<Id, Change>,
-    by_end: BTreeSet<(WallTime, Id)>,
+    deadlines: Deadlines,
+    /// The node's uptime, from which the retention of a staged record counts.
+    uptime: Uptime,
     publishers: BTreeMap<NodeId, Usage>,
     all: Usage,
     /// The rows among the staged changes.
@@ -156,24 +167,25 @@ impl Store {
         Store { limits, ..Store::default() }
     }
 
-    /// The durable row, which may be a tombstone; `None` once it has expired, even if it is still stored.
+    /// The durable row, which may be a tombstone. Of an expired row, only its tombstone.
     pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<Held>> {
-        self.rows.get(id).map(|row| &row.held).filter(|held| !held.has_ended(now))
+        let row = self.rows.get(id)?;
+        let shown = row.shown.as_ref().map(|(held, _)| held);
+        [&row.held].into_iter().chain(shown).find(|held| !held.has_ended(now))
     }
 
-    /// The digest of the durable row.
+    /// The digest of the durable row, as other owners see it.
     pub fn digest(&self, id: &Id) -> Option<Digest> {
-        self.rows.get(id).map(|row| row.digest)
+        self.rows.get(id)?.shown.as_ref().map(|(_, digest)| *digest)
     }
 
-    /// The row that a put joins: the latest, staged or durable; of an expired one, its remainder.
-    fn joins(&self, id: &Id, now: WallTime) -> Option<Held> {
-        let held = match self.staged.get(id) {
-            Some(Change::Keep { held, .. }) => held,
-            Some(Change::Drop) => return None,
-            None => &self.rows.get(id)?.held,
-        };
-        if held.has_ended(now) { held.entombed() } else { Some((**held).clone()) }
+    /// The latest row, staged or durable, hidden or not.
+    fn latest(&self, id: &Id) -> Option<&Arc<Held>> {
+        match self.staged.get(id) {
+            Some(Change::Keep { held, .. }) => Some(held),
+            Some(Change::Drop) => None,
+            None => self.rows.get(id).map(|row| &row.held),
+        }
     }
 
     /// The row including staged changes.
@@ -186,7 +198,7 @@ impl Store {
     }
 
     /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable
-    /// state. Records expired by `now` are ignored. A client's put must not exceed the size limit of a cell; records
+    /// state. New values replace those that are hidden at `now`. A client's put must not exceed the size limit of a cell; records
     /// handed over by owners (`passed_on`) were already acknowledged and may.
     ///
     /// # Errors
@@ -201,16 +213,21 @@ impl Store {
         let (mut held, mut blob) = Held::of(record);
         // A change that only removes is accepted even if the cell stays too large.
         let adds = held.cell().is_some_and(|cell| !cell.is_deleted());
-        if let Some(before) = self.joins(&id, now) {
-            let mut joined = before.clone();
-            joined.join(&held, now)?;
-            let is_staged = self.staged.contains_key(&id);
-            if joined == before && (is_staged || self.get(&id, now).is_some()) {
-                return Ok(is_staged.then_some(id));
+        held.retention.since = self.uptime;
+        if let Some(before) = self.latest(&id) {
+            let mut joined = Held::clone(before);
+            joined.join(&held)?;
+            if joined == **before {
+                return Ok(self.staged.contains_key(&id).then_some(id));
             }
-            held = joined;
-            // Already on disk and not about to be deleted: a staged removal would have hidden `before`.
-            if self.get(&id, now).is_some() {
+            if !before.has_ended(now) || joined.has_ended(now) || held.cell().is_none() {
+                held = joined;
+            } else if let Some(mut tombstone) = before.entombed(self.uptime) {
+                tombstone.join(&held)?;
+                held = tombstone;
+            }
+            // The bytes are on disk, unless they are staged too.
+            if !matches!(self.staged.get(&id), Some(Change::Keep { blob: Some(_), .. })) {
                 blob = None;
             }
         }
@@ -233,19 +250,49 @@ impl Store {
         drops
     }
 
-    /// Stages the remainder of an expired record: a tombstone, or nothing. Returns false if another change is staged
-    /// for it.
-    pub fn stage_end(&mut self, id: Id) -> bool {
-        let Some(left) = self.rows.get(&id).map(|row| row.held.entombed()) else { return false };
-        match left {
+    /// Stages the remainder of a row whose retention has ended: a tombstone, or nothing. Returns false if another change is
+    /// staged for it.
+    pub(crate) fn stage_end(&mut self, id: Id) -> bool {
+        match self.rows.get(&id).and_then(|row| row.held.entombed(self.uptime)) {
+            Some(tombstone) => self.stage_row(id, tombstone),
             None => self.stage_drop(id),
-            Some(_) if self.staged.contains_key(&id) => false,
-            Some(held) => {
-                self.all_staged.add(&held);
-                self.staged.insert(id, Change::Keep { held: Arc::new(held), blob: None });
-                true
-            }
         }
+    }
+
+    /// Stages the shorter retention of a tombstone that every member has been in sync with. Returns false if another change
+    /// is staged for it.
+    pub(crate) fn stage_synced(&mut self, id: Id) -> bool {
+        let Some(row) = self.rows.get(&id) else { return false };
+        let ttl_ms = row.held.retention.left_ms(self.uptime).min(TOMBSTONE_LIFE_MS);
+        self.stage_row(
+            id,
+            Held { retention: Retention { since: self.uptime, ttl_ms }, ..Held::clone(&row.held) },
+        )
+    }
+
+    fn stage_row(&mut self, id: Id, held: Held) -> bool {
+        let is_free = !self.staged.contains_key(&id);
+        if is_free {
+            self.all_staged.add(&held);
+            self.staged.insert(id, Change::Keep { held: Arc::new(held), blob: None });
+        }
+        is_free
+    }
+
+    /// Hides a visible row, or shows a hidden one. The disk is not involved.
+    pub(crate) fn toggle(&mut self, id: Id) {
+        let Some(is_hidden) = self.rows.get(&id).map(|row| row.is_hidden) else { return };
+        if let Some(held) = self.remove(&id) {
+            self.insert(id, held, !is_hidden);
+        }
+    }
+
+    pub(crate) fn set_uptime(&mut self, uptime: Uptime) {
+        self.uptime = uptime;
+    }
+
+    pub(crate) fn deadlines(&self) -> &Deadlines {
+        &self.deadlines
     }
 
     /// The staged change of a record.
@@ -257,7 +304,7 @@ impl Store {
     pub fn apply(&mut self, id: Id, change: &Change) {
         self.remove(&id);
         if let Change::Keep { held, .. } = change {
-            self.insert(id, held.clone());
+            self.insert(id, held.clone(), false);
         }
         if self.staged.get(&id) == Some(change) {
             self.unstage(&id);
@@ -275,7 +322,7 @@ impl Store {
     pub fn recover(&mut self, held: Held, is_new: bool) -> Id {
         let (id, held) = (held.key.id(), Arc::new(held));
         self.remove(&id);
-        self.insert(id, held.clone());
+        self.insert(id, held.clone(), false);
         if is_new {
             self.all_staged.add(&held);
             self.staged.insert(id, Change::Keep { held, blob: None });
@@ -290,24 +337,14 @@ impl Store {
         self.remove(id)
     }
 
-    /// When the next record without a staged change expires.
-    pub fn next_end(&self) -> Option<WallTime> {
-        self.by_end.iter().find(|(_, id)| !self.staged.contains_key(id)).map(|(end, _)| *end)
-    }
-
-    /// Up to `at_most` records that have expired by `now`, the oldest first.
-    pub fn ended(&self, now: WallTime, at_most: usize) -> Vec<Id> {
-        let ended = self.by_end.iter().take_while(|(end, _)| *end <= now);
-        ended.map(|(_, id)| *id).filter(|id| !self.staged.contains_key(id)).take(at_most).collect()
-    }
-
-    /// The durable rows after `cursor`, in id order.
+    /// The durable rows after `cursor`, in id order, as other owners see them.
     pub fn after(&self, cursor: Option<Id>) -> impl Iterator<Item = (&Id, &Arc<Held>, Digest)> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        self.rows.range((from, Bound::Unbounded)).map(|(id, row)| (id, &row.held, row.digest))
+        let rows = self.rows.range((from, Bound::Unbounded));
+        rows.filter_map(|(id, row)| row.shown.as_ref().map(|(held, digest)| (id, held, *digest)))
     }
 
-    /// Number and size of the durable records.
+    /// Number and size of the durable records, including hidden ones.
     pub fn usage(&self) -> Usage {
         self.all
     }
@@ -352,20 +389,19 @@ impl Store {
         Ok(())
     }
 
-    fn insert(&mut self, id: Id, held: Arc<Held>) {
+    fn insert(&mut self, id: Id, held: Arc<Held>, is_hidden: bool) {
         self.all.add(&held);
         self.publishers.entry(held.publisher).or_default().add(&held);
-        self.by_end.extend(held.expires.map(|end| (end, id)));
-        let digest = held.digest();
-        self.rows.insert(id, Row { held, digest });
+        self.deadlines.insert(id, &held, is_hidden);
+        let shown = if is_hidden { held.entombed(self.uptime).map(Arc::new) } else { Some(held.clone()) };
+        let shown = shown.map(|shown| (shown.clone(), shown.digest()));
+        self.rows.insert(id, Row { held, is_hidden, shown });
     }
 
     fn remove(&mut self, id: &Id) -> Option<Arc<Held>> {
-        let held = self.rows.remove(id)?.held;
+        let Row { held, is_hidden, .. } = self.rows.remove(id)?;
         self.all.subtract(&held);
-        if let Some(end) = held.expires {
-            self.by_end.remove(&(end, *id));
-        }
+        self.deadlines.remove(*id, &held, is_hidden);
         if let Some(usage) = self.publishers.get_mut(&held.publisher) {
             usage.subtract(&held);
             if usage.records == 0 {
@@ -382,7 +418,7 @@ mod tests {
     use crate::cell::Edit;
     use crate::record::{Record, RecordKey};
     use crate::testing::{NOW, any_record, node, put, replica};
-    use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS};
+    use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS_MAX};
     use chinwag_crdt::{Dot, Hlc};
     use proptest::prelude::*;
 
@@ -437,14 +473,11 @@ mod tests {
         assert_eq!(store.stage(record("k", one), false, NOW), Ok(None), "a late copy does not come back");
         let held = store.get(&id("k"), NOW).unwrap();
         assert!(held.is_tombstone());
-        let end = NOW.plus_ms(TOMBSTONE_LIFE_MS);
-        assert_eq!(held.expires, Some(end));
-        assert!(store.ended(WallTime::from_unix_ms(end.unix_ms() - 1), 9).is_empty());
-        assert_eq!(store.ended(end, 9), [id("k")]);
-        assert_eq!(store.get(&id("k"), end), None);
-        assert!(store.stage_drop(id("k")));
+        let end = Uptime::ZERO.plus_ms(TOMBSTONE_LIFE_MS_MAX);
+        assert_eq!(store.deadlines.retained().collect::<Vec<_>>(), [(end, id("k"))]);
+        assert!(store.stage_end(id("k")));
         store.apply(id("k"), &Change::Drop);
-        assert_eq!((store.usage(), store.by_end.len()), (Usage::default(), 0));
+        assert_eq!((store.usage(), store.deadlines), Default::default());
     }
 
     #[test]
@@ -454,7 +487,7 @@ mod tests {
         let change = store.staged(&first).unwrap().clone();
         assert!(matches!(&change, Change::Keep { blob: Some(bytes), .. } if **bytes == *b"hello"));
         store.apply(first, &change);
-        let longer = Record::blob(*b"hello", node(1), NOW).until(None).validate(NOW).unwrap();
+        let longer = Record::blob(*b"hello", node(1), NOW).until(None, NOW).validate(NOW).unwrap();
         store.stage(longer, false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
         assert!(matches!(&change, Change::Keep { blob: None, held } if held.expires.is_none()));
@@ -518,8 +551,9 @@ mod tests {
                 prop_assert_eq!(store.usage(), all);
                 prop_assert!(all.records <= limits.records_max && all.blob_bytes <= limits.blob_bytes_max);
                 prop_assert!(all.memory_bytes <= limits.memory_bytes_max);
-                let ends = store.rows.values().filter(|row| row.held.expires.is_some()).count();
-                prop_assert_eq!(store.by_end.len(), ends);
+                let mut deadlines = Deadlines::default();
+                store.rows.iter().for_each(|(id, row)| deadlines.insert(*id, &row.held, row.is_hidden));
+                prop_assert_eq!(&store.deadlines, &deadlines);
                 let of_publishers: usize = store.publishers.values().map(|usage| usage.records).sum();
                 prop_assert_eq!(of_publishers, all.records);
             }
@@ -537,7 +571,7 @@ mod tests {
             let fill = |records: Vec<ValidRecord>| {
                 let mut store = Store::default();
                 records.into_iter().for_each(|record| take(&mut store, record).unwrap());
-                store.rows.into_iter().map(|(id, row)| (id, row.digest)).collect::<Vec<_>>()
+                store.rows.into_iter().map(|(id, row)| (id, row.held.digest())).collect::<Vec<_>>()
             };
             prop_assert_eq!(fill(valid), fill(other));
         }

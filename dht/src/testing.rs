@@ -90,6 +90,12 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
             (Content::Cell(_), true) => cell(),
             (_, false) => RecordKey::Blob(BlobHash::of(name.as_bytes())),
         };
-        Record { key, content, publisher: node(publisher), expires }
+        Record {
+            key,
+            content,
+            publisher: node(publisher),
+            expires,
+            ttl_ms: expires.map_or(u64::MAX, WallTime::unix_ms),
+        }
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
-use chinwag_base::{Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::{Bundle, Dot, Signer};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -16,6 +16,7 @@ pub(crate) struct Context {
     now: Moment,
     /// The last wall-clock reading, and when it was taken; none before the first one.
     wall: Option<(WallTime, Moment)>,
+    uptime: UptimeClock,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,
 }
@@ -23,7 +24,16 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(config: Config, me: ReplicaId, signer: Signer, seed: u64, now: Moment) -> Self {
         let rng = ChaCha8Rng::seed_from_u64(seed);
-        Context { config, me, signer, now, wall: None, rng, outputs: VecDeque::new() }
+        Context {
+            config,
+            me,
+            signer,
+            now,
+            wall: None,
+            uptime: UptimeClock::new(now, Uptime::ZERO),
+            rng,
+            outputs: VecDeque::new(),
+        }
     }
 
     /// Time doesn't go back.
@@ -51,6 +61,15 @@ impl Context {
 
     pub(crate) fn now(&self) -> Moment {
         self.now
+    }
+
+    /// Earlier processes have run for `uptime`.
+    pub(crate) fn resume_uptime(&mut self, uptime: Uptime) {
+        self.uptime = UptimeClock::new(self.now, uptime);
+    }
+
+    pub(crate) fn uptime(&self) -> UptimeClock {
+        self.uptime
     }
 
     pub(crate) fn has_wall(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Deleting expired leases.
 //!
-//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Removing
-//! the value takes a delete by one member: its writer, or, if that is down or may no longer write, the live member with
+//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once its ttl has
+//! elapsed in monotonic time, one member deletes it: its writer, or, if that is down or may no longer write, the live member with
 //! the lowest id that may. If views differ, two members may delete it at the same time, which is harmless: both remove
 //! the same dots.
 //!
@@ -12,20 +12,22 @@
 use crate::context::Context;
 use crate::state::State;
 use chinwag_base::limits::COMMIT_ENTRIES_MAX;
-use chinwag_base::{Key, Moment, NodeId, ReplicaId};
+use chinwag_base::{Key, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::Dot;
 use std::time::Duration;
 
 /// How long a process runs before it concludes that a writer is no member, since it knows no members at first.
 const ACQUAINTED_AFTER: Duration = Duration::from_secs(60);
 
-/// How long a lease must have expired by our clock before we delete it for another writer, because clocks differ.
-const IN_ITS_STEAD_AFTER_MS: u64 = 5_000;
+/// How long a ttl must have elapsed before we delete the value for another writer, which may be about to.
+const IN_ITS_STEAD_AFTER: Duration = Duration::from_secs(5);
 
 /// When the next lease expires, so that its value is hidden on time and not at the next input.
 pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
-    let until = state.replica().next_expiry()?.unix_ms();
-    Some(cx.now() + Duration::from_millis(until.saturating_sub(cx.wall().unix_ms())))
+    let left = |until: WallTime| Duration::from_millis(until.unix_ms().saturating_sub(cx.wall().unix_ms()));
+    let by_wall = state.replica().next_expiry().map(|until| cx.now() + left(until));
+    let by_ttl = state.replica().next_due().map(|due| cx.uptime().moment_of(due));
+    by_wall.into_iter().chain(by_ttl).min()
 }
 
 /// Expired values that this node should delete, at most one commit's. This process `began` then.
@@ -37,10 +39,9 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
         members.get(me.node).is_none_or(|member| member.role.may_write())
             && (writer == me.node || !is_able(writer) && members.is_lowest_writer())
     };
-    let late = cx.wall().unix_ms().saturating_sub(IN_ITS_STEAD_AFTER_MS);
-    let is_due = |(_, dot, until): &(&Key, Dot, u64)| {
+    let is_due = |(_, dot, since): &(&Key, Dot, Duration)| {
         let writer = dot.replica.node;
-        (writer == me.node || *until <= late) && is_ours(writer)
+        (writer == me.node || *since >= IN_ITS_STEAD_AFTER) && is_ours(writer)
     };
     let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
     // They are sorted by writer and may be many, so each writer is judged once.

@@ -19,7 +19,7 @@ use crate::{
     WriteError, diff, expiry,
 };
 use chinwag_base::{Core, Digest, Lane, Moment, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, Replica, Row, Signer};
+use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Row, Signer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +76,15 @@ impl Gossip {
             cx,
         }
     }
+
+    /// Continues the ttls of the recovered leases from an earlier process's [`Replica::lease_ages`]. Call it before the first
+    /// input.
+    #[must_use]
+    pub fn with_lease_ages(mut self, ages: &LeaseAges) -> Self {
+        self.cx.resume_uptime(ages.uptime());
+        self.state.replica_mut().recover_lease_ages(ages);
+        self
+    }
 }
 
 /// Signs a recovered bundle of this node again: it may have been written before the node joined its overlay.
@@ -102,6 +111,7 @@ impl Core for Gossip {
             }
             self.cx.read_wall(wall);
         }
+        self.state.replica_mut().pass_uptime(self.cx.uptime().at(self.cx.now()));
         if self.cx.has_wall() {
             self.state.replica_mut().pass_time(self.cx.wall());
         }

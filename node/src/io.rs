@@ -32,6 +32,18 @@ pub struct Recovered {
     pub members: StoredMembers,
     /// The index of records.
     pub records: Vec<chinwag_dht::Held>,
+    /// The last stored [`Node::ages`](crate::Node::ages).
+    pub ages: Ages,
+}
+
+/// How long a node has held the values that expire, summed over its processes. It needn't be durable: an outdated or missing
+/// copy only delays deletions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Ages {
+    /// Of the replicated state.
+    pub leases: chinwag_crdt::LeaseAges,
+    /// Of the DHT.
+    pub records: chinwag_dht::Ages,
 }
 
 /// An input: of the node itself, or for one core.

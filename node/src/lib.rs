@@ -20,7 +20,7 @@ mod node;
 pub mod wire;
 
 pub use event::{Event, FrameFault};
-pub use io::{Config, Identity, Input, Output, Recovered, Reply};
+pub use io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 pub use leave::{LeaveError, Left, SoleCopies};
 pub use node::Node;
 

@@ -1,7 +1,7 @@
 //! The composition: passes inputs to the cores, and information between them.
 
 use crate::event::{Event, FrameFault};
-use crate::io::{Config, Identity, Input, Output, Recovered, Reply};
+use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::{BAD_FRAMES_MAX, WAITS_MAX};
@@ -70,8 +70,10 @@ impl Node {
                 recovered.state,
                 seed ^ GOSSIP_SEED,
                 now,
-            ),
-            dht: Dht::new(config.dht, replica, signer, recovered.records, seed.rotate_left(32), now),
+            )
+            .with_lease_ages(&recovered.ages.leases),
+            dht: Dht::new(config.dht, replica, signer, recovered.records, seed.rotate_left(32), now)
+                .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
             awaits: BTreeMap::new(),
             clock: Digest::default(),
@@ -99,9 +101,12 @@ impl Node {
         now: Moment,
     ) -> (Self, impl FnOnce(chinwag_gossip::Recovered) -> Gossip) {
         let (settings, signer) = (config.gossip.clone(), Signer::new(me.keypair.clone(), me.grant.overlay()));
+        let ages = recovered.ages.leases.clone();
         let node = Node { waiting: Some(BTreeMap::new()), ..Node::new(config, me, recovered, seed, now) };
         let replica = node.gossip.replica().me();
-        (node, move |state| Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED, now))
+        (node, move |state| {
+            Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED, now).with_lease_ages(&ages)
+        })
     }
 
     /// Starts replication in a node from [`Node::without_state`]. Drain the outputs afterwards.
@@ -270,6 +275,13 @@ impl Node {
     fn has_sent_leave(&self) -> bool {
         self.leave.as_ref().is_some_and(Leave::is_sent)
             || self.membership.roll().leave(&self.membership.me()).is_some()
+    }
+
+    /// The ages to store for the next process, regularly and at the end; `None` until the replicated state is recovered. It
+    /// visits every lease.
+    pub fn ages(&self, now: Moment) -> Option<Ages> {
+        let is_recovered = self.waiting.is_none();
+        is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
     }
 
     fn frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {

@@ -66,7 +66,10 @@ fn any_run() -> impl Strategy<Value = Run> {
 }
 
 fn any_lease() -> impl Strategy<Value = Lease> {
-    prop_oneof![Just(Lease::Life), any_number().prop_map(|unix_ms| Lease::Until { unix_ms })]
+    prop_oneof![
+        Just(Lease::Life),
+        (any_number(), any_number()).prop_map(|(unix_ms, ttl_ms)| Lease::Until { unix_ms, ttl_ms })
+    ]
 }
 
 fn any_effect() -> impl Strategy<Value = Effect> {

@@ -87,7 +87,8 @@ fn impossible_entries_are_refused() {
 #[test]
 fn a_lease_of_no_write_is_refused() {
     let replica = Replica::new(replica_id(2));
-    let lease = Part::Lease { dot: Dot::new(replica_id(1), 0), lease: Lease::Until { unix_ms: 0 } };
+    let lease =
+        Part::Lease { dot: Dot::new(replica_id(1), 0), lease: Lease::Until { unix_ms: 0, ttl_ms: 0 } };
     let slice = Slice { extent: Extent::Keys, cells: vec![(key("k"), vec![lease])] };
     assert_eq!(replica.admit_slice(&slice), Err(Refusal::CounterZero));
 }

@@ -2,9 +2,13 @@
 
 use super::world::*;
 use crate::{Dot, Entry, Extent, Lease, Part, PartId, Place, Promise, Read, Replica, Slice, Term};
-use chinwag_base::WallTime;
 use chinwag_base::limits::{ENTRY_BYTES_MAX, REMOVED_DOTS_MAX, SET_ELEMENTS_MAX};
+use chinwag_base::{Uptime, WallTime};
 use proptest::prelude::*;
+
+fn up(ms: u64) -> Uptime {
+    Uptime::ZERO.plus_ms(ms)
+}
 
 fn elements(replica: &Replica) -> Vec<String> {
     match replica.get(&key("s")) {
@@ -52,6 +56,7 @@ fn hidden_elements_do_not_fill_a_set() {
     }
     let later = NOON.plus_ms(2_000);
     replica.pass_time(later);
+    replica.pass_uptime(up(2_000));
     let (dots, _) = replica.stage_local(&[add("s", "more")], later).unwrap();
     replica.commit();
     let gone = replica.entry(dots[0]).unwrap().removed.len();
@@ -68,7 +73,7 @@ fn a_write_over_much_hidden_content_is_still_acceptable() {
         let dot = |n| Dot::new(replica_id(1), n);
         let place = |n| Place { key: key("k"), part: Some(PartId::Lease(dot(n))) };
         for from in (0..thousands * 1_000).step_by(1_000) {
-            let lease = |n| Part::Lease { dot: dot(n), lease: Lease::Until { unix_ms: 0 } };
+            let lease = |n| Part::Lease { dot: dot(n), lease: Lease::Until { unix_ms: 0, ttl_ms: 0 } };
             let parts = (from + 1..=from + 1_000).map(lease).collect();
             let extent = Extent::Range { after: Some(place(from)), until: Some(place(from + 1_000)) };
             let slice = Slice { extent, cells: vec![(key("k"), parts)] };
@@ -102,15 +107,48 @@ fn hidden_content_above_or_beneath_does_not_reappear() {
     }
 }
 
+#[test]
+fn deleting_an_elapsed_element_spares_those_that_are_only_hidden() {
+    let mut world = World::new(2);
+    let terms = [(Term::Ms(1_000), "short"), (Term::Ms(60_000), "long"), (Term::Life, "here")];
+    let entries = terms.map(|(term, element)| world.write(0, lend(term, add("s", element))).unwrap());
+    entries.iter().for_each(|entry| assert!(world.deliver(entry, 1)));
+    let replica = &mut world.replicas[1];
+    replica.pass_time(NOON.plus_ms(3_600_000));
+    replica.pass_uptime(up(1_000));
+    replica.stage_expiry(&key("s"), entries[0].dot, NOON).unwrap().unwrap();
+    assert_eq!(replica.staged()[0].removed.iter().collect::<Vec<_>>(), [entries[0].dot]);
+}
+
 proptest! {
-    /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a whole cell: it is shown for no
-    /// longer than its length, until its end where the clocks agree, and all replicas hold the same.
+    /// However often the ages are stored and recovered, no ttl elapses early, and none much later.
     #[test]
-    fn a_lease_is_never_shown_for_longer_than_its_length(
+    fn stored_ages_never_overstate_and_keep_growing(gaps in proptest::collection::vec(1_u64..50_000, 1..200)) {
+        const TTL_MS: u64 = 1_000_000;
+        let mut replica = Replica::new(replica_id(1));
+        let (mut now, mut written) = (0, Vec::new());
+        for (n, gap) in gaps.into_iter().enumerate() {
+            replica.stage_local(&[lend(Term::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
+            replica.commit();
+            written.push(now);
+            now += gap;
+            replica.pass_uptime(up(now));
+            replica.recover_lease_ages(&replica.lease_ages());
+            let older_than = |ms: u64| written.iter().filter(|at| now - **at >= ms).count();
+            let elapsed = replica.expired().count();
+            prop_assert!((older_than(TTL_MS + TTL_MS / 3)..=older_than(TTL_MS)).contains(&elapsed));
+        }
+        prop_assert!(replica.store().terms().are_those_of(replica.store().range(..)));
+    }
+
+    /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a whole cell: it is shown for no
+    /// longer than its ttl, it may be deleted exactly when that has passed, and all replicas hold the same.
+    #[test]
+    fn wall_clocks_hide_a_lease_and_only_its_ttl_ends_it(
         ahead in prop_oneof![Just(0_i64), -10_000_i64..10_000, Just(200 * 24 * 3_600_000), Just(-3_600_000)],
         length in 1_u64..20_000,
         late in 0_u64..20_000,
-        set_back in 0_u64..1_000_000,
+        step in 2_000_u64..1_000_000_000,
         as_cell: bool,
     ) {
         let ms = |wall: u64| WallTime::from_unix_ms(wall);
@@ -132,20 +170,14 @@ proptest! {
         }
         prop_assert_eq!(reader.digest(), writer.digest());
         let is_shown = |replica: &Replica| replica.get(&key("k")).is_some();
-        let end = (written + length).min(arrived + length);
-        prop_assert_eq!(is_shown(&reader), arrived < end);
-        if arrived + 1 < end {
-            reader.pass_time(ms(end - 1));
-            prop_assert!(is_shown(&reader));
-            // The reader's clock is set back, and the rest of the lease stays what it was.
-            let back = (end - 1).saturating_sub(2_000 + set_back);
-            reader.pass_time(ms(back));
-            prop_assert!(is_shown(&reader));
-            reader.pass_time(ms(back + 1));
-            prop_assert!(!is_shown(&reader) || end == written + length && end < arrived + length);
-        }
-        reader.pass_time(ms(end));
-        prop_assert!(!is_shown(&reader));
+        prop_assert_eq!(is_shown(&reader), arrived < written + length);
+        reader.pass_uptime(up(length - 1));
+        reader.pass_time(ms(arrived.max(written + length) + step));
+        prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 0));
+        reader.pass_time(ms(written - step));
+        prop_assert!(is_shown(&reader));
+        reader.pass_uptime(up(length));
+        prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 1));
         prop_assert!(reader.store().terms().are_those_of(reader.store().range(..)));
     }
 }

@@ -117,15 +117,12 @@ fn digests_and_messages_are_unchanged() {
     let told = Digest::of("changes", format!("{changes:?}").as_bytes()).to_string();
     let entries = Digest::of("entries", &encoded).to_string();
     assert!(doomed.iter().sum::<usize>() > 10, "{doomed:?}");
-    assert_eq!(
-        before,
-        ["4ef87344b42f7dbd", "404fa870f801282b", "439bef1e6c3539da", "f7ffcb16ceca3e50", "7754786ee2697bc3"]
-    );
-    assert_eq!(
-        after,
-        ["2435aa23f6288022", "8eaebe224d1e9297", "b10fc0b3660e8611", "785b6bb416ab2400", "dffb92ce0a4fec4b"]
-    );
-    assert_eq!(entries, "d9badecfa053aeaf8f3f6d36f9d7cbc5");
-    assert_eq!(told, "d6eef4a7ed738e6d515f40719dc173b7");
-    assert_eq!(digest, "0924101ae06b52ccea737d8888566139");
+    let pinned = [
+        "4ef87344b42f7dbd 404fa870f801282b 439bef1e6c3539da f7ffcb16ceca3e50 7754786ee2697bc3",
+        "2435aa23f6288022 8eaebe224d1e9297 b10fc0b3660e8611 785b6bb416ab2400 dffb92ce0a4fec4b",
+        "d9badecfa053aeaf8f3f6d36f9d7cbc5",
+        "d6eef4a7ed738e6d515f40719dc173b7",
+        "0924101ae06b52ccea737d8888566139",
+    ];
+    assert_eq!([before.join(" "), after.join(" "), entries, told, digest], pinned);
 }

@@ -98,7 +98,7 @@ fn a_saved_value_has_the_end_of_its_own_lease() {
     let replaced = lost(&mut replica, |_| Vec::new());
     assert_eq!(
         replaced[0].expiries[0].lease,
-        crate::Lease::Until { unix_ms: NOON.unix_ms() + 5_001 },
+        crate::Lease::Until { unix_ms: NOON.unix_ms() + 5_001, ttl_ms: 5_000 },
         "written after a millisecond"
     );
 }

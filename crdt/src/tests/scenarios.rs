@@ -315,6 +315,8 @@ fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
     assert!(world.replicas[1].kinds(&key("k")).is_empty() && world.replicas[1].keys().next().is_none());
     assert!(matches!(world.write(1, delete("k", None)), Err(OpError::NoSuchKey { .. })));
 
+    assert_eq!(world.replicas[1].stage_expiry(&key("k"), entry.dot, until), Ok(None), "only hidden so far");
+    world.replicas[1].pass_uptime(chinwag_base::Uptime::ZERO.plus_ms(5_000));
     let expired: Vec<_> = world.replicas[1].expired().map(|(key, dot, _)| (key.clone(), dot)).collect();
     assert_eq!(expired, [(key("k"), entry.dot)]);
     world.replicas[1].stage_expiry(&key("k"), entry.dot, until).unwrap().unwrap();

@@ -1,7 +1,7 @@
 //! Values that whole cells from a peer take away, saved in the data directory before they go.
 //!
 //! `replaced-DATE.jsonl` has one line a key, in the format of `chinwag export`, so that `chinwag import` writes them again.
-//! The files of the last 30 days are kept, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
+//! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
 //! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
 
 use crate::home::open_private;
@@ -10,10 +10,12 @@ use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_crdt::Replaced;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 const PREFIX: &str = "replaced-";
 const SUFFIX: &str = ".jsonl";
@@ -49,7 +51,6 @@ pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<S
 }
 
 fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64) -> Result<Saved, String> {
-    remove_old(dir, now);
     let path = dir.join(file_name(now));
     let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
     let held: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
@@ -125,17 +126,24 @@ fn end_of_lines(file: &mut File) -> std::io::Result<u64> {
     Ok(0)
 }
 
-/// Removes files to which nothing was added for [`REPLACED_KEPT_MS`].
-pub(super) fn remove_old(dir: &Path, now: WallTime) {
-    let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now.unix_ms());
-    let is_old = |path: &PathBuf| {
-        let written = fs::metadata(path).and_then(|meta| meta.modified());
-        let age = written.ok().and_then(|written| now.duration_since(written).ok());
-        age.is_some_and(|age| age >= Duration::from_millis(REPLACED_KEPT_MS))
-    };
-    for path in files(dir).filter(is_old) {
-        // If it cannot be removed now, the next call tries again.
-        let _ = fs::remove_file(path);
+/// For each file by name: its length, and the uptime for which it has had that length.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct FileAges(BTreeMap<String, (u64, Duration)>);
+
+impl FileAges {
+    /// Adds the time since the last call, and removes the files to which nothing was added for [`REPLACED_KEPT_MS`].
+    pub(crate) fn remove_old(&mut self, dir: &Path, elapsed: Duration) {
+        let before = std::mem::take(&mut self.0);
+        for path in files(dir) {
+            let (Some(name), Ok(meta)) = (path.file_name(), fs::metadata(&path)) else { continue };
+            let name = name.to_string_lossy().into_owned();
+            let unchanged = before.get(&name).filter(|(len, _)| *len == meta.len());
+            let age = unchanged.map_or(Duration::ZERO, |(_, age)| age.saturating_add(elapsed));
+            // If it cannot be removed now, the next call tries again.
+            if age < Duration::from_millis(REPLACED_KEPT_MS) || fs::remove_file(&path).is_err() {
+                self.0.insert(name, (meta.len(), age));
+            }
+        }
     }
 }
 
@@ -181,7 +189,7 @@ mod tests {
         let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
         let value = Read::Register { value: text("v"), siblings: Vec::new() };
         let key = "k".parse::<chinwag_base::Key>().unwrap().field("f").unwrap();
-        let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5 };
+        let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5, ttl_ms: 5 };
         let expiries = vec![Expiry { key: key.clone(), kind: Kind::Register, element: None, lease }];
         save(
             dir.path(),
@@ -234,14 +242,15 @@ mod tests {
     #[test]
     fn a_file_is_removed_thirty_days_after_its_last_line() {
         let dir = tempfile::tempdir().unwrap();
-        let now = WallTime::from_unix_ms(
-            SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as u64,
-        );
-        save(dir.path(), &[counter("n", 7)], now).unwrap();
+        let (mut ages, days) = (FileAges::default(), |days: u64| Duration::from_millis(days * DAY_MS));
         fs::write(dir.path().join("store.redb"), "another file").unwrap();
-        remove_old(dir.path(), now.plus_ms(29 * DAY_MS));
-        assert_eq!(saved(dir.path()).len(), 1);
-        remove_old(dir.path(), now.plus_ms(30 * DAY_MS + 60_000));
+        for lines in 1..=2 {
+            save(dir.path(), &[counter("n", 7)], NOON).unwrap();
+            ages.remove_old(dir.path(), days(100));
+            ages.remove_old(dir.path(), days(29));
+            assert_eq!(saved(dir.path()).len(), lines);
+        }
+        ages.remove_old(dir.path(), days(1));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

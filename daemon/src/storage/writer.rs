@@ -16,7 +16,7 @@ use redb::ReadableDatabase;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -56,9 +56,6 @@ pub(crate) struct Storage {
 
 /// How often it is looked whether everybody who reads a snapshot has done so.
 const READERS_EVERY: Duration = Duration::from_millis(5);
-
-/// After so long without work the thread looks for saved values that are too old.
-const IDLE: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 enum Job {
@@ -248,16 +245,7 @@ pub(super) struct Writer {
 impl Writer {
     fn run(mut self, queue: &Receiver<Job>) {
         loop {
-            let first = match queue.recv_timeout(IDLE) {
-                Ok(first) => first,
-                Err(RecvTimeoutError::Timeout) => {
-                    self.progress.begin(COMMIT_STUCK_MS);
-                    replaced::remove_old(self.dir(), clock::wall());
-                    self.progress.end();
-                    continue;
-                }
-                Err(RecvTimeoutError::Disconnected) => Job::Close,
-            };
+            let first = queue.recv().unwrap_or(Job::Close);
             let mut jobs = vec![first];
             while jobs.len() < COMMIT_ENTRIES_MAX
                 && let Ok(job) = queue.try_recv()

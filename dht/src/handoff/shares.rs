@@ -95,15 +95,22 @@ impl Dht {
 
     pub(super) fn send_sum(&mut self, to: NodeId, urgent: bool, answer: bool) {
         let (records, digest) = self.hand_off.sums.get(&to).copied().unwrap_or_default();
-        self.send(to, Message::Compare { records, digest, urgent, answer, leaving: self.is_leaving });
+        let strays = !self.hand_off.is_counted() || !self.hand_off.strays.is_empty();
+        self.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving: self.is_leaving });
     }
 
-    pub(crate) fn on_compare(&mut self, from: NodeId, theirs: Sum, urgent: bool, answer: bool) {
+    pub(crate) fn on_compare(&mut self, from: NodeId, theirs: Sum, strays: bool, urgent: bool, answer: bool) {
         // While counting, no answer is possible; a comparison follows afterwards.
-        if !self.hand_off.is_counted() || !self.is_here(&from) {
+        if !self.hand_off.is_counted() {
             return;
         }
         let ours = self.hand_off.sums.get(&from).copied().unwrap_or_default();
+        if ours == theirs && !strays {
+            self.note_in_sync(from);
+        }
+        if !self.is_here(&from) {
+            return;
+        }
         if ours == theirs {
             self.hand_off.look_again.remove(&from);
         } else if urgent || answer || self.hand_off.look_again.remove(&from).is_some() {

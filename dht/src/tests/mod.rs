@@ -1,6 +1,7 @@
 //! Several DHT nodes in virtual time.
 
 mod departures;
+mod expiry;
 mod hand_off;
 mod operations;
 mod random;

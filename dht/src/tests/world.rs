@@ -1,8 +1,8 @@
 //! Several nodes, the messages between them, and their disks, in virtual time.
 
 use crate::testing::{HERE, NOW, node, signer};
+use crate::{Ages, Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
 use crate::{Ask, BatchId, Change, Config, Dht, Edit, Event, Held, Id, Input, Member, Outcome, Output};
-use crate::{Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
 use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{Read, Verifier};
 use chinwag_world::Hosts;
@@ -27,6 +27,7 @@ pub(super) struct Disk {
     pub(super) index: BTreeMap<Id, Held>,
     pub(super) blobs: BTreeMap<Id, Arc<[u8]>>,
     pub(super) full: bool,
+    ages: Ages,
 }
 
 #[derive(Debug)]
@@ -95,6 +96,7 @@ impl World {
         let recovered = self.disk(n).index.values().cloned().collect();
         let dht =
             Dht::new(self.config.clone(), replica, signer(n).clone(), recovered, u64::from(n), self.now());
+        let dht = dht.with_ages(self.disk(n).ages.clone());
         self.start(host(n), dht);
         self.handle(host(n), Input::Wall(self.wall()));
         for other in self.up().into_iter().filter(|other| *other != n) {
@@ -115,6 +117,7 @@ impl World {
     /// Stops the process. The node stays a member.
     pub(super) fn stop(&mut self, n: u8) {
         self.stopped.insert(n);
+        self.disk(n).ages = self.dht(n).ages(self.now());
         self.kill(n);
     }
 

@@ -92,6 +92,33 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
     }
 }
 
+/// The reader's clock is two days behind when the value arrives; or the writer's or the reader's jumps ahead for a minute.
+#[test]
+fn no_wall_clock_deletes_a_value_before_its_ttl_has_passed() {
+    const DAY_MS: u64 = 24 * 3_600_000;
+    const RIGHT: u64 = 2 * DAY_MS;
+    for (node, at_first, then) in [(0, 0, RIGHT), (0, RIGHT, 2 * RIGHT), (1, RIGHT, 2 * RIGHT)] {
+        let mut world = World::new(2, 68);
+        let set_clock = |world: &mut World, skew_ms| {
+            world.nodes[node].skew_ms = skew_ms;
+            world.tell_wall(node);
+        };
+        world.nodes[1 - node].skew_ms = RIGHT;
+        world.tell_wall(1 - node);
+        set_clock(&mut world, at_first);
+        world.write(1, lend(Term::Ms(DAY_MS), set("k", "room 7")));
+        world.run(S);
+        set_clock(&mut world, then);
+        if node == 0 {
+            world.crash(1);
+        }
+        world.run(60 * S);
+        assert_eq!(is_shown(&world, node), then == RIGHT);
+        set_clock(&mut world, RIGHT);
+        assert!(is_shown(&world, 0) && is_shown(&world, node));
+    }
+}
+
 #[test]
 fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
     let mut world = World::new(3, 63);

@@ -2,7 +2,7 @@ use crate::End;
 use crate::commands::Context;
 use crate::text::{self, Side};
 use crate::time;
-use chinwag_api::{DhtRecords, DhtRecordsQuery, DhtRow, Exit};
+use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit};
 use chinwag_base::key::printable;
 
 /// List the records on this daemon
@@ -75,7 +75,11 @@ fn row(row: &DhtRow) -> Vec<String> {
         row.kind.to_string(),
         text::bytes(row.bytes as f64),
         row.rank.map_or_else(|| "stray".into(), |rank| rank.to_string()),
-        row.expires_unix_ms.map_or_else(|| "for ever".into(), time::moment),
+        match row.expires_unix_ms {
+            Some(expires) => time::moment(expires),
+            None if row.kind == DhtKind::Tombstone => "-".into(),
+            None => "for ever".into(),
+        },
         printable(&row.publisher).into_owned(),
         name.or_else(|| row.hash.map(|hash| hash.to_string())).unwrap_or_default(),
     ]

@@ -33,6 +33,8 @@ pub(crate) struct Disk {
     pub(crate) records: BTreeMap<Id, Held>,
     /// The bytes of blobs.
     pub(crate) blobs: BTreeMap<Id, Arc<[u8]>>,
+    /// The ages of leases and records.
+    pub(crate) ages: chinwag_node::Ages,
     /// Whether it is full.
     pub(crate) full: bool,
     /// Duration of a commit, if it is slow.

@@ -71,6 +71,7 @@ impl World {
             state: machine.disk.state.read(),
             members: (*machine.disk.members).clone(),
             records: machine.disk.records.values().cloned().collect(),
+            ages: machine.disk.ages.clone(),
         };
         let mut config = self.config(host);
         if let Some(saboteur) = &mut self.saboteur {
@@ -155,6 +156,12 @@ impl World {
             self.count("unsynced_writes_lost");
         }
         let machine = &mut self.machines[host.index()];
+        // The daemon stores them regularly and at an orderly end, so after a crash they may be outdated.
+        let is_stored = (synced || !matches!(how, Stop::Killed | Stop::PowerCut)) && !machine.disk.full;
+        let ages = machine.node.as_ref().and_then(|node| node.ages(machine.moment(self.now)));
+        if let Some(ages) = ages.filter(|_| is_stored) {
+            machine.disk.ages = ages;
+        }
         machine.run = Run::Off(how);
         machine.node = None;
         machine.tick_at = None;

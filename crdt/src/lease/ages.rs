@@ -1,0 +1,61 @@
+//! The arrival times of leases, in a form that is small enough to store regularly.
+//!
+//! A process life numbers its writes in order, so the arrival of one dot proves that all lower ones had been written by then.
+//! Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of each rounded time is kept. A million
+//! leases of one writer take a few hundred entries, and no lease seems older than it is.
+
+use super::{End, Terms};
+use crate::Dot;
+use chinwag_base::Uptime;
+use chinwag_base::limits::LEASE_ARRIVALS_MAX;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How old a replica's leases are, for its next process. An outdated or missing copy only delays their deletion.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseAges {
+    uptime: Uptime,
+    /// By this uptime the dot had been written, and so had all lower ones of its process life.
+    written_by: BTreeMap<Dot, Uptime>,
+}
+
+impl LeaseAges {
+    /// The node's uptime when they were taken.
+    pub fn uptime(&self) -> Uptime {
+        self.uptime
+    }
+
+    fn arrival(&self, dot: Dot) -> Uptime {
+        let next = self.written_by.range(dot..).next().filter(|(next, _)| next.replica == dot.replica);
+        next.map_or(self.uptime, |(_, by)| *by)
+    }
+}
+
+impl Terms {
+    pub(crate) fn ages(&self) -> LeaseAges {
+        let mut ages = LeaseAges { uptime: self.uptime, written_by: BTreeMap::new() };
+        for (dot, end) in self.ends.iter().rev() {
+            let arrived = rounded_up(end.arrived, self.uptime);
+            if arrived < ages.arrival(*dot) && ages.written_by.len() < LEASE_ARRIVALS_MAX {
+                ages.written_by.insert(*dot, arrived);
+            }
+        }
+        ages
+    }
+
+    pub(crate) fn recover_ages(&mut self, ages: &LeaseAges) {
+        self.uptime = ages.uptime;
+        for ((_, dot), key) in std::mem::take(&mut self.due) {
+            if let Some(end) = self.ends.get(&dot).copied() {
+                self.insert(dot, key, End { arrived: ages.arrival(dot), ..end });
+            }
+        }
+    }
+}
+
+/// The next multiple of a power of two. These grids are nested, so rounding again at each restart adds no further error.
+fn rounded_up(arrived: Uptime, now: Uptime) -> Uptime {
+    let step = 1_u128 << (now.since(arrived).as_nanos() / 8).max(1).ilog2();
+    Uptime::ZERO + Duration::from_nanos(arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step) as u64)
+}

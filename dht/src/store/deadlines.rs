@@ -1,0 +1,70 @@
+//! The rows of a store, indexed by the times at which they are hidden or deleted.
+
+use crate::distance::Id;
+use crate::held::Held;
+use chinwag_base::limits::TOMBSTONE_LIFE_MS;
+use chinwag_base::{Uptime, WallTime};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Deadlines {
+    /// Visible rows, by expiry.
+    visible: BTreeSet<(WallTime, Id)>,
+    /// Hidden rows, by expiry.
+    hidden: BTreeSet<(WallTime, Id)>,
+    /// Hidden rows and tombstones, by the end of their retention.
+    retained: BTreeSet<(Uptime, Id)>,
+    /// Tombstones that wait for members to be in sync, by arrival.
+    unsynced: BTreeSet<(Uptime, Id)>,
+}
+
+impl Deadlines {
+    pub(super) fn insert(&mut self, id: Id, held: &Held, is_hidden: bool) {
+        self.update(id, held, is_hidden, true);
+    }
+
+    pub(super) fn remove(&mut self, id: Id, held: &Held, is_hidden: bool) {
+        self.update(id, held, is_hidden, false);
+    }
+
+    fn update(&mut self, id: Id, held: &Held, is_hidden: bool, is_present: bool) {
+        fn set<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
+            if is_present {
+                index.insert(entry)
+            } else {
+                index.remove(&entry)
+            };
+        }
+        if let Some(expires) = held.expires {
+            set(if is_hidden { &mut self.hidden } else { &mut self.visible }, (expires, id), is_present);
+        }
+        if is_hidden || held.is_tombstone() {
+            set(&mut self.retained, (held.retention.end(), id), is_present);
+        }
+        if held.is_tombstone() && held.retention.ttl_ms > TOMBSTONE_LIFE_MS {
+            set(&mut self.unsynced, (held.retention.since, id), is_present);
+        }
+    }
+
+    /// Rows to hide at `now`, and rows to show again because the clock was set back.
+    pub(crate) fn to_toggle(&self, now: WallTime) -> impl Iterator<Item = Id> + '_ {
+        let hide = self.visible.iter().take_while(move |(expires, _)| *expires <= now);
+        let show = self.hidden.iter().rev().take_while(move |(expires, _)| *expires > now);
+        show.chain(hide).map(|(_, id)| *id)
+    }
+
+    /// The earliest expiry of a visible row.
+    pub(crate) fn next_expiry(&self) -> Option<WallTime> {
+        self.visible.first().map(|(expires, _)| *expires)
+    }
+
+    /// Hidden rows and tombstones with the end of their retention, the earliest first.
+    pub(crate) fn retained(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+        self.retained.iter().copied()
+    }
+
+    /// Tombstones that wait for members, with their arrival, the oldest first.
+    pub(crate) fn unsynced(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+        self.unsynced.iter().copied()
+    }
+}

@@ -1,0 +1,130 @@
+//! Expired records under wrong wall clocks, and tombstones while members are off.
+
+use super::world::*;
+use crate::testing::NOW;
+use crate::{Ask, Config, Edit};
+use chinwag_base::limits::{TOMBSTONE_LIFE_MS, TOMBSTONE_LIFE_MS_MAX};
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// A world that is cheap to run for years.
+fn world_of(nodes: u8) -> World {
+    let every = ms(6 * HOUR_MS);
+    World::new(nodes, Config { compare_every: every, scrub_every: every, ..Config::default() }, 1)
+}
+
+/// Puts the cell `k` and a blob through node 1.
+fn put_both_for(world: &mut World, ttl_ms: u64) {
+    let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
+    let cell = Ask::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
+    for ask in [cell, Ask::PutBlob { bytes: (*b"photo").into(), expires, quorum: None }] {
+        assert!(world.asked(1, ask).0.result.is_ok());
+    }
+}
+
+fn rows(world: &mut World, n: u8) -> usize {
+    world.disk(n).index.len()
+}
+
+/// Node 3 holds `k` and is off while it is deleted.
+fn delete_while_one_is_off() -> World {
+    let mut world = world_of(3);
+    world.put(1, "k", "hello");
+    world.run(ms(1_000));
+    world.stop(3);
+    assert!(world.asked(1, edit("k", Edit::Delete)).0.result.is_ok());
+    world
+}
+
+#[test]
+fn a_clock_that_is_ahead_hides_records_and_deletes_none() {
+    let mut world = world_of(1);
+    put_both_for(&mut world, DAY_MS);
+    world.set_ahead(1, 365 * DAY_MS as i64);
+    world.run(ms(HOUR_MS));
+    assert_eq!((world.get(1, "k").len(), world.dht(1).store().after(None).count()), (0, 0));
+    world.set_ahead(1, 0);
+    world.run(ms(1_000));
+    assert_eq!(world.get(1, "k"), ["x"]);
+    assert_eq!((world.dht(1).store().after(None).count(), world.disk(1).blobs.len()), (2, 1));
+}
+
+#[test]
+fn the_ttl_is_summed_over_restarts() {
+    let mut world = world_of(1);
+    put_both_for(&mut world, DAY_MS);
+    for _ in 0..3 {
+        assert_eq!(rows(&mut world, 1), 2);
+        world.run(ms(9 * HOUR_MS));
+        world.stop(1);
+        world.run(ms(DAY_MS));
+        world.restart(1);
+    }
+    assert_eq!((rows(&mut world, 1), world.disk(1).blobs.len()), (0, 0));
+}
+
+#[test]
+fn a_hand_off_passes_on_the_remaining_ttl_whatever_the_receivers_clock_says() {
+    let mut world = world_of(1);
+    put_both_for(&mut world, DAY_MS);
+    world.run(ms(10 * HOUR_MS));
+    world.join();
+    world.set_ahead(2, 13 * HOUR_MS as i64);
+    world.run(ms(14 * HOUR_MS - 1_000));
+    assert_eq!(rows(&mut world, 2), 2);
+    world.run(ms(2_000));
+    assert_eq!([1, 2].map(|n| rows(&mut world, n)), [0, 0]);
+}
+
+#[test]
+fn hidden_records_cause_no_traffic() {
+    let mut world = world_of(2);
+    put_both_for(&mut world, DAY_MS);
+    world.run(ms(1_000));
+    world.stop(2);
+    world.run(ms(2 * DAY_MS));
+    world.restart(2);
+    world.run(ms(5_000));
+    world.sent.clear();
+    world.run(ms(13 * HOUR_MS));
+    assert_eq!([1, 2].map(|n| rows(&mut world, n)), [0, 2]);
+    assert_eq!(world.sent.keys().copied().collect::<Vec<_>>(), ["compare"]);
+}
+
+#[test]
+fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
+    let mut world = delete_while_one_is_off();
+    world.set_ahead(2, 3_650 * DAY_MS as i64);
+    world.run(ms(365 * DAY_MS));
+    assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
+    world.restart(3);
+    world.run(ms(5_000));
+    assert!((1..=3).all(|n| world.get(n, "k").is_empty()));
+    world.run(ms(TOMBSTONE_LIFE_MS + DAY_MS));
+    assert_eq!([1, 2, 3].map(|n| rows(&mut world, n)), [0, 0, 0], "all have been in sync since");
+}
+
+#[test]
+fn members_may_be_in_sync_at_different_times_and_in_different_processes() {
+    let mut world = delete_while_one_is_off();
+    world.run(ms(DAY_MS));
+    world.stop(2);
+    world.stop(1);
+    world.restart(1);
+    world.restart(3);
+    world.run(ms(DAY_MS));
+    world.stop(3);
+    assert_eq!(rows(&mut world, 1), 1);
+    world.run(ms(TOMBSTONE_LIFE_MS));
+    assert_eq!(rows(&mut world, 1), 0);
+}
+
+#[test]
+fn a_tombstone_waits_for_an_offline_member_only_within_its_bound() {
+    let mut world = delete_while_one_is_off();
+    world.run(ms(TOMBSTONE_LIFE_MS_MAX - DAY_MS));
+    assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
+    world.run(ms(2 * DAY_MS));
+    assert_eq!([1, 2].map(|n| rows(&mut world, n)), [0, 0]);
+}
