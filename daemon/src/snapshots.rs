@@ -6,6 +6,9 @@
 //!
 //! Kept are the snapshots of the last 24 hours, the newest of each of seven days, and that of each of the four weeks before,
 //! together 4 GiB at most. A snapshot that would leave less than 1 GiB on the disk is not finished.
+//!
+//! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
+//! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
 
 use crate::clock;
 use crate::daemon::Shared;
@@ -41,6 +44,9 @@ const RECENT_MAX: usize = 24;
 const DAYS: usize = 7;
 /// Weeks before these days of which the newest snapshot is kept.
 const WEEKS: usize = 4;
+
+/// A snapshot that is dated further ahead is in the future. Names run ahead a little if several are taken in one second.
+const AHEAD_MS_MAX: u64 = 3_600_000;
 
 const DIR: &str = "snapshots";
 const SUFFIX: &str = ".jsonl";
@@ -80,7 +86,7 @@ impl Snapshot {
     }
 }
 
-/// The snapshots in a daemon's data directory, the newest first.
+/// The snapshots in a daemon's data directory, the newest first, and those dated in the future last.
 ///
 /// # Errors
 /// If the directory exists and cannot be read.
@@ -102,8 +108,12 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
             bytes: file.metadata()?.len(),
         });
     }
-    snapshots.sort_by(|a, b| b.name.cmp(&a.name));
+    sort(&mut snapshots, clock::wall());
     Ok(snapshots)
+}
+
+fn sort(snapshots: &mut [Snapshot], now: WallTime) {
+    snapshots.sort_by_key(|one| (one.at > now.plus_ms(AHEAD_MS_MAX), std::cmp::Reverse(one.at)));
 }
 
 fn taken_at(name: &str) -> Option<WallTime> {
@@ -198,13 +208,11 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
         {
             return Ok((newest.name.clone(), true));
         }
-        // Later than the newest, whatever the clock says.
-        let after = before.first().map_or(0, |newest| newest.at.unix_ms() + 1_000);
-        let at = WallTime::from_unix_ms(clock::wall().unix_ms().max(after));
+        let at = next_time(&before, clock::wall());
         let name = time_of(at).strftime(NAME).to_string();
         fs::rename(&unfinished, dir.join(format!("{name}{SUFFIX}")))?;
         File::open(&dir)?.sync_all()?;
-        for old in expendable(&list(&data)?, clock::wall()) {
+        for old in expendable(&list(&data)?) {
             fs::remove_file(&old.path)?;
         }
         Ok((name, false))
@@ -212,6 +220,12 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
     let finished = finished.await.map_err(|error| refused(error.to_string()))?;
     let (name, unchanged) = finished.map_err(failed)?;
     Ok(SnapshotTaken { name, keys, bytes, unchanged })
+}
+
+/// The time of a new snapshot: `now`, or just after the newest that isn't dated in the future.
+fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
+    let present = snapshots.iter().map(|one| one.at).filter(|at| *at <= now.plus_ms(AHEAD_MS_MAX));
+    present.map(|at| at.plus_ms(1_000)).fold(now, WallTime::max)
 }
 
 fn refused(why: String) -> Failure {
@@ -224,12 +238,14 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
 
 /// The snapshots to remove. They are sorted, the newest first, which is always kept. If room is short, those of days come before
 /// those of weeks, and further ones of the last day come last.
-fn expendable(snapshots: &[Snapshot], now: WallTime) -> Vec<&Snapshot> {
+fn expendable(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
+    // The last day ends with the second newest, because the newest may have a wrong date.
+    let end = snapshots.get(1).map(|one| one.at).unwrap_or_default();
     let (mut days, mut weeks, mut kept) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for (number, snapshot) in snapshots.iter().enumerate() {
         let date = time_of(snapshot.at).to_zoned(TimeZone::UTC).date();
         let week = date.iso_week_date();
-        let age_ms = now.unix_ms().saturating_sub(snapshot.at.unix_ms());
+        let age_ms = end.unix_ms().saturating_sub(snapshot.at.unix_ms());
         if days.len() < DAYS && days.insert(date) {
             kept.push((0, number));
         } else if !days.contains(&date) && weeks.len() < WEEKS && weeks.insert((week.year(), week.week())) {
@@ -264,7 +280,7 @@ mod tests {
     }
 
     fn kept(snapshots: &[Snapshot]) -> Vec<u64> {
-        let gone = expendable(snapshots, WallTime::from_unix_ms(NOON));
+        let gone = expendable(snapshots);
         let kept = snapshots.iter().filter(|one| !gone.contains(one));
         kept.map(|one| (NOON - one.at.unix_ms()) / HOUR_MS).collect()
     }
@@ -282,8 +298,7 @@ mod tests {
         let mut all = Vec::new();
         for hours_ago in (0..100).map(|day| 24 * day).rev() {
             all.insert(0, snapshot(hours_ago, 1));
-            let now = all[0].at;
-            let gone: Vec<Snapshot> = expendable(&all, now).into_iter().cloned().collect();
+            let gone: Vec<Snapshot> = expendable(&all).into_iter().cloned().collect();
             all.retain(|one| !gone.contains(one));
         }
         let days: Vec<u64> = all.iter().map(|one| (NOON - one.at.unix_ms()) / HOUR_MS / 24).collect();
@@ -298,6 +313,17 @@ mod tests {
         let kept = kept(&hourly);
         assert_eq!(kept[..24], (0..24).collect::<Vec<_>>());
         assert_eq!(kept.len(), 25, "{kept:?}");
+    }
+
+    #[test]
+    fn a_snapshot_under_a_wrong_clock_removes_none_and_does_not_affect_later_names() {
+        let noon = WallTime::from_unix_ms(NOON);
+        let ahead = Snapshot { at: noon.plus_ms(9_000 * HOUR_MS), ..snapshot(0, 2) };
+        let mut all = vec![ahead.clone(), snapshot(1, 1), snapshot(2, 1), snapshot(30, 1)];
+        assert_eq!(expendable(&all).len(), 0);
+        sort(&mut all, noon);
+        assert_eq!((all.last(), next_time(&all, noon)), (Some(&ahead), noon));
+        assert_eq!(next_time(&[snapshot(0, 1)], noon), noon.plus_ms(1_000));
     }
 
     #[test]
