@@ -280,7 +280,7 @@ impl Engine {
         uses: u32,
         not_after: WallTime,
     ) -> Result<bool, String> {
-        let invite = OpenInvite { offer, not_after, uses, bound: Vec::new() };
+        let invite = OpenInvite { offer, created: clock::wall(), not_after, uses, bound: Vec::new() };
         self.storage.add_invite(secret, invite, clock::wall()).await
     }
 

@@ -31,12 +31,23 @@ impl Offer {
 pub(crate) struct OpenInvite {
     /// What the joiners get.
     pub(crate) offer: Offer,
+    /// When it was created, by this node's clock.
+    pub(crate) created: WallTime,
     /// The end of its validity, by this node's clock.
     pub(crate) not_after: WallTime,
     /// How many different keys may redeem it.
     pub(crate) uses: u32,
     /// The keys that have redeemed it.
     pub(crate) bound: Vec<NodeId>,
+}
+
+impl OpenInvite {
+    /// Whether it is valid at `now`. One that was created while the clock was ahead must not last until that date.
+    fn is_open(&self, now: WallTime) -> bool {
+        /// A time service may set the clock back a little.
+        const SET_BACK_MS_MAX: u64 = 60_000;
+        self.created <= now.plus_ms(SET_BACK_MS_MAX) && now <= self.not_after
+    }
 }
 
 /// The proof that a joiner sends of its invite.
@@ -73,10 +84,11 @@ pub(super) fn add(
     let mut table = txn.open_table(INVITES)?;
     // For a day after its end an invite is reported as expired, later as unknown.
     const KEPT_MS: u64 = 24 * 3_600 * 1_000;
-    table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(|i| i.not_after.plus_ms(KEPT_MS) > now))?;
+    let is_kept = |i: OpenInvite| i.not_after.plus_ms(KEPT_MS) > now && i.created < now.plus_ms(KEPT_MS);
+    table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(is_kept))?;
     let mut open = 0;
     for row in table.iter()? {
-        open += usize::from(OpenInvite::from_row(row?.1.value()).is_ok_and(|i| i.not_after > now));
+        open += usize::from(OpenInvite::from_row(row?.1.value()).is_ok_and(|i| i.is_open(now)));
     }
     if open >= INVITES_MAX {
         return Ok(false);
@@ -110,8 +122,7 @@ pub(super) fn redeem(txn: &WriteTransaction, shown: &Shown, now: WallTime) -> Re
     let Some(key) = find(&table, shown)? else { return Ok(Redeemed::Unknown) };
     let row = table.get(key.as_bytes().as_slice())?.map(|row| OpenInvite::from_row(row.value()));
     let Some(Ok(mut invite)) = row else { return Ok(Redeemed::Unknown) };
-    // Without tolerance, because the same clock set the end.
-    if invite.not_after < now {
+    if !invite.is_open(now) {
         return Ok(Redeemed::Expired);
     }
     let Shown { joiner, inviter, .. } = *shown;

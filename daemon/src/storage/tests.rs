@@ -235,13 +235,25 @@ async fn an_invite_is_redeemed_once_but_repeated_for_the_same_key() {
     };
     let admitted =
         Redeemed::Admitted(Offer::MEMBER, NOW.plus_ms(1_000), secret.key().inviter_proof(&node(2), &node(9)));
-    let invite = OpenInvite { offer: Offer::MEMBER, not_after: NOW.plus_ms(1_000), uses: 1, bound: vec![] };
+    let invite = OpenInvite {
+        offer: Offer::MEMBER,
+        created: NOW,
+        not_after: NOW.plus_ms(1_000),
+        uses: 1,
+        bound: vec![],
+    };
     assert_eq!(storage.add_invite(secret, invite, NOW).await, Ok(true));
     let unknown = Secret::from_bytes([2; 10]);
     assert_eq!(storage.redeem(shown(unknown, 2), NOW).await, Ok(Redeemed::Unknown));
     let stolen = Shown { joiner: node(3), ..shown(secret, 2) };
     assert_eq!(storage.redeem(stolen, NOW).await, Ok(Redeemed::Unknown), "a proof is its maker's alone");
     assert_eq!(storage.redeem(shown(secret, 2), NOW.plus_ms(1_001)).await, Ok(Redeemed::Expired));
+    let set_back = WallTime::from_unix_ms(NOW.unix_ms() - 3_600_000);
+    assert_eq!(
+        storage.redeem(shown(secret, 2), set_back).await,
+        Ok(Redeemed::Expired),
+        "its clock was ahead"
+    );
     assert_eq!(storage.redeem(shown(secret, 2), NOW).await, Ok(admitted.clone()));
     assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(Redeemed::Used));
     drop(storage);
