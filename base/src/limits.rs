@@ -281,6 +281,9 @@ pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
 /// Path length of a Unix socket that every system supports.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
+/// Restarts of one daemon above a generation that its peers remember. Peers may remember different ones; a daemon that needs
+/// more is competing with a running copy of its home.
+pub const GENERATION_RAISES_MAX: usize = 3;
 /// Stored arrival times of leases. A process life needs a few hundred at most. Leases without one count their ttl from the
 /// start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;

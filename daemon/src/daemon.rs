@@ -17,8 +17,8 @@ use crate::storage::Offer;
 use crate::{snapshots, unattended};
 use chinwag_api::runtime::{Claim, Entry, Runtime};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX, TAGS_MAX};
-use chinwag_base::{Address, Invite, Key, Moment, Name, NodeId, Tags, tag};
+use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX, GENERATION_RAISES_MAX, TAGS_MAX};
+use chinwag_base::{Address, Generation, Invite, Key, Moment, Name, NodeId, Tags, tag};
 use chinwag_crdt::{Op, Read};
 use chinwag_dht::Ask;
 use chinwag_gossip::{Wait, Written};
@@ -351,6 +351,11 @@ impl Handle {
                 })
             }
             Some(Stopped::Asked(ending)) => Ok(ending),
+            Some(Stopped::Outdated(_)) => {
+                Err(Failure::new(Kind::Taken, "another process has this node's key")
+                    .because(format!("it has started a higher generation {GENERATION_RAISES_MAX} times"))
+                    .hint("stop the daemon that runs on a copy of this data directory"))
+            }
             None => Ok(Ending::Stop),
         }
     }
@@ -466,6 +471,14 @@ impl Shared {
             self.stop(Stopped::Failed(e.to_string()));
             Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(e.to_string()))
         })
+    }
+
+    /// Replaces the stopped engine by one whose generation is higher than `floor`.
+    async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
+        // It returns when the store is closed.
+        self.running().await?.end(Ending::Restart).await;
+        crate::storage::raise_generation(&self.home.store_path(), floor)?;
+        self.clone().exchange_engines(None, OwnStore::Keep).await
     }
 
     async fn exchange_engines(
@@ -626,10 +639,20 @@ impl Shared {
 
 /// Tells the process when the engine has stopped by itself.
 async fn supervise(shared: Arc<Shared>) {
+    let mut raises = 0;
     loop {
         let stopped = shared.engine.read().await.as_ref().map(|engine| engine.watch_stopped());
         let Some(mut stopped) = stopped else { return };
         let how = stopped.wait_for(Option::is_some).await.map(|how| how.clone());
+        if let Ok(Some(Stopped::Outdated(generation))) = how
+            && raises < GENERATION_RAISES_MAX
+        {
+            raises += 1;
+            match shared.restart_above(generation).await {
+                Ok(()) => continue,
+                Err(failure) => return shared.stop(Stopped::Failed(failure.to_string())),
+            }
+        }
         // A restart takes the engine out before it stops; then there is a new one to look after.
         if shared.engine.read().await.as_ref().is_some_and(|engine| !engine.has_stopped()) {
             continue;

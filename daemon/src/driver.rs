@@ -19,7 +19,7 @@ use crate::records::{RecordStorage, RecordsStored};
 use crate::storage::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
 use chinwag_api::event::Level;
 use chinwag_base::limits::TASK_STUCK_MS;
-use chinwag_base::{Address, Core, Digest, Grant, Lane, Moment, NodeId, Notice, RequestId};
+use chinwag_base::{Address, Core, Digest, Generation, Grant, Lane, Moment, NodeId, Notice, RequestId};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::{Input as Membership, Lost, Route};
@@ -96,6 +96,8 @@ pub(crate) enum Stopped {
     Superseded,
     /// It cannot go on.
     Failed(String),
+    /// Peers remember this higher generation of the node, and ignore it until it restarts above.
+    Outdated(Generation),
 }
 
 /// Everything that the driver's task owns.
@@ -138,6 +140,7 @@ pub(crate) struct Turn {
     /// When it last stopped taking frames.
     frames_ended: Moment,
     has_left: bool,
+    outdated: Option<Generation>,
     departed: bool,
     ending: Ending,
     stop_by: Option<Moment>,
@@ -211,6 +214,9 @@ impl Driver {
             if self.turn.departed || self.turn.stop_by.is_some_and(|by| by <= now) {
                 let ending = self.turn.ending;
                 return self.stop(Stopped::Asked(ending)).await;
+            }
+            if let Some(generation) = self.turn.outdated.filter(|_| self.turn.stop_by.is_none()) {
+                return self.stop(Stopped::Outdated(generation)).await;
             }
             if is_busy {
                 // The tasks that this turn has woken may be waiting for this thread.
@@ -666,6 +672,9 @@ impl Driver {
             }) => {
                 let mut gauges = lock(&self.gauges);
                 *gauges.stuck_exchanges.entry(*peer).or_default() += 1;
+            }
+            chinwag_node::Event::Membership(chinwag_membership::Event::Outdated { generation }) => {
+                self.turn.outdated = self.turn.outdated.max(Some(*generation));
             }
             chinwag_node::Event::Gossip(chinwag_gossip::Event::Forked { dot }) => {
                 let author = dot.replica.node;

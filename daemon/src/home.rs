@@ -48,7 +48,7 @@ const SUPERSEDED: &str = "superseded";
 const PAPERS_FORMAT: u64 = 2;
 
 /// The data of a member, which moves to an archive when it leaves.
-const ARCHIVED: [&str; 5] = ["store.redb", "store.journal", "records.redb", "history", "snapshots"];
+const ARCHIVED: [&str; 6] = ["store.redb", "store.journal", "records.redb", "history", "ages", "snapshots"];
 
 /// A data directory, locked by this process.
 #[derive(Debug)]

@@ -246,6 +246,9 @@ impl Observer {
             Membership::Conflict { generation } => {
                 Row::new(Level::Error, "self.conflict").with("generation", generation.to_string())
             }
+            Membership::Outdated { generation } => {
+                Row::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
+            }
             Membership::RecordRefused { from, about, why } => Row::new(Level::Warn, "record.refused")
                 .with("peer", self.name(from))
                 .with("name", self.name(about))

@@ -117,6 +117,12 @@ pub enum Event {
         /// Its generation.
         generation: Generation,
     },
+    /// Peers remember a higher generation from an earlier process with our key, and ignore this one: the home was restored
+    /// after that process had run with its clock ahead, or our clock is behind. The node must restart above it.
+    Outdated {
+        /// The remembered generation.
+        generation: Generation,
+    },
     /// A member's record was refused.
     RecordRefused {
         /// The peer that sent it; this node if it came from disk.

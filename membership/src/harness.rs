@@ -301,13 +301,18 @@ impl Network {
 
     /// Restarts `n` from its disk.
     pub(crate) fn restart(&mut self, n: usize, number: usize) {
+        self.restart_at(n, number, self.serial + 2);
+    }
+
+    /// The same, in a given generation.
+    pub(crate) fn restart_at(&mut self, n: usize, number: usize, generation: u64) {
         self.nodes[n].has_vanished = false;
         for peer in 0..self.nodes.len() {
             self.ends.remove(&(n, peer));
             self.dials.remove(&(n, peer));
         }
         self.serial += 1;
-        let me = self.identity(number, self.serial + 1);
+        let me = self.identity(number, generation);
         self.start_as(n, me, (*self.nodes[n].stored).clone());
     }
 

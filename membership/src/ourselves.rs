@@ -11,7 +11,7 @@ use crate::random;
 use crate::record::{Record, Standing};
 use crate::routes::has_new_public;
 use crate::rumour::{self, OnSelf};
-use crate::version::Version;
+use crate::version::{State, Version};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{Address, Grant, Incarnation, Lane, Moment, NodeId, Tags};
 use std::sync::Arc;
@@ -52,6 +52,10 @@ pub(crate) struct Myself {
     refuted: Option<Moment>,
     /// The accused incarnation that hasn't been refuted yet.
     accused: Option<Incarnation>,
+    /// Whether a peer has shown that it takes this process for the member.
+    is_recognised: bool,
+    /// The highest belief of a peer about a higher generation with our key.
+    higher: Option<Version>,
 }
 
 impl Myself {
@@ -65,6 +69,8 @@ impl Myself {
             advertised: Duration::ZERO,
             refuted: None,
             accused: None,
+            is_recognised: false,
+            higher: None,
         }
     }
 
@@ -107,9 +113,13 @@ impl Membership {
     /// Handles a peer's belief about this node; refutes suspicion and death. Returns whether to request the record,
     /// because it is of a later process life with our key.
     pub(crate) fn learn_of_ourselves(&mut self, now: Moment, from: NodeId, belief: Version) -> bool {
+        self.me.is_recognised |= belief.generation == self.me.identity.generation;
         match rumour::on_self(self.record().version(), belief) {
             OnSelf::Ignore => {}
-            OnSelf::Later => return true,
+            OnSelf::Later => {
+                self.me.higher = self.me.higher.max(Some(belief));
+                return true;
+            }
             OnSelf::NeverHad => self.event(Event::FrameRefused {
                 from,
                 why: "an accusation of an incarnation that we never had",
@@ -139,11 +149,22 @@ impl Membership {
     }
 
     /// Handles a record with our key that this process didn't sign.
+    ///
+    /// Generations follow the wall clock, so a higher one needn't have started later. It is a running copy only if it has
+    /// displaced this process in the peers' views, and is neither stopped nor down.
     pub(crate) fn learn_of_own_key(&mut self, record: &Record) {
-        let version = record.version();
-        let later = version.generation > self.me.identity.generation;
-        if later && record.verify(self.config.overlay).is_ok() {
-            self.event(Event::Conflict { generation: version.generation });
+        let Version { generation, state, .. } = record.version();
+        if generation <= self.me.identity.generation || record.verify(self.config.overlay).is_err() {
+            return;
+        }
+        let is_down = self
+            .me
+            .higher
+            .is_some_and(|belief| belief.generation == generation && belief.state == State::Down);
+        if self.me.is_recognised && state.is_present() && !is_down {
+            self.event(Event::Conflict { generation });
+        } else {
+            self.event(Event::Outdated { generation });
         }
     }
 

@@ -168,7 +168,7 @@ async fn a_clock_that_is_wrong_is_found_from_both_sides() {
 }
 
 /// The library itself, because the program `faketime` would be the daemon's parent process.
-fn libfaketime() -> Option<PathBuf> {
+pub(crate) fn libfaketime() -> Option<PathBuf> {
     let folders =
         std::fs::read_dir("/usr/lib").ok()?.filter_map(|entry| entry.ok().map(|entry| entry.path()));
     let all = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);

@@ -24,6 +24,7 @@ mod as_root;
 mod backup;
 mod book;
 mod browser;
+mod clocks;
 mod configuration;
 mod counts;
 mod daemon;

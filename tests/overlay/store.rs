@@ -151,7 +151,7 @@ async fn writes_that_are_lost_with_the_journal_are_counted_in_the_log() {
     assert!(alpha.told("store.missing")[0].field("path").ends_with("store.journal"));
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         std::fs::copy(file.path(), to.join(file.file_name())).unwrap();

@@ -112,6 +112,14 @@ pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, F
     Ok(opened)
 }
 
+/// Makes the next generation of the store at `path` higher than `floor`. The store must not be open.
+///
+/// # Errors
+/// As [`open`].
+pub(crate) fn raise_generation(path: &Path, floor: Generation) -> Result<(), Failure> {
+    open(path, floor.opened(), 0).map(drop)
+}
+
 /// How many live keys the store at `path` holds; none if it is not there. The store must not be open.
 pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     if !path.exists() {

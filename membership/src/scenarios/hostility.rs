@@ -122,6 +122,26 @@ fn a_second_life_under_our_key_is_an_error() {
 }
 
 #[test]
+fn a_restored_home_below_the_remembered_generation_is_outdated_and_no_twin() {
+    for pause in [s(0), s(60)] {
+        let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+        network.kill(1);
+        network.restart_at(1, 1, 1_000);
+        network.run(s(5));
+        network.kill(1);
+        network.run(pause);
+        network.restart_at(1, 1, 2);
+        network.run(s(5));
+        let has = |event: Event| network.events.iter().any(|(_, n, e)| *n == 1 && *e == event);
+        let generation = Generation::new(1_000);
+        assert!(has(Event::Outdated { generation }) && !has(Event::Conflict { generation }), "{pause:?}");
+        network.kill(1);
+        network.restart_at(1, 1, 1_001);
+        network.wait_for(s(10), Network::is_complete);
+    }
+}
+
+#[test]
 fn estimated_weights_bound_what_is_encoded() {
     let root = root();
     let admin = keypair(1);

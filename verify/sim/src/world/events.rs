@@ -61,6 +61,12 @@ impl World {
                 let life = self.machines[host.index()].life;
                 self.queue.put(self.now, super::happening::Happening::Fails(host, life));
             }
+            E::Outdated { generation } => {
+                self.count("generations_raised");
+                let life = self.machines[host.index()].life;
+                self.queue
+                    .put(self.now, super::happening::Happening::Outdated(host, life, generation.to_owned()));
+            }
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
             E::Knocked { .. } => self.count("knocks"),

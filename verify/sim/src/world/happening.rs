@@ -59,6 +59,8 @@ pub(crate) enum Happening {
     Gone(Host, Life),
     /// A process ends because of a fatal error.
     Fails(Host, Life),
+    /// A process restarts its node above this generation, which its peers remember.
+    Outdated(Host, Life, chinwag_base::Generation),
 }
 
 impl Happening {
@@ -86,6 +88,7 @@ impl Happening {
             Happening::MembersStored { .. } => 40,
             Happening::Gone(..) => 17,
             Happening::Fails(..) => 18,
+            Happening::Outdated(..) => 40,
             Happening::Evict(_) => 19,
         }
     }

@@ -353,6 +353,13 @@ impl World {
                     }
                 }
             }
+            Happening::Outdated(host, life, generation) => {
+                if self.is_alive(host, life) {
+                    self.stop(host, Stop::Killed);
+                    self.machines[host.index()].disk.generation = Some(generation);
+                    self.start(host, None);
+                }
+            }
             Happening::Fails(host, life) => {
                 if self.is_alive(host, life) {
                     self.stop(host, Stop::Killed);
