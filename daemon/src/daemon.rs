@@ -342,7 +342,7 @@ impl Handle {
                     .hint("read its log")
                     .hint("chinwag doctor    examines its store"))
             }
-            Some(Stopped::Superseded) => {
+            Some(Stopped::Superseded | Stopped::Outdated(_)) => {
                 let failure = self.shared.home.superseded();
                 Err(match self.shared.home.check_not_superseded() {
                     Ok(()) => failure
@@ -351,11 +351,6 @@ impl Handle {
                 })
             }
             Some(Stopped::Asked(ending)) => Ok(ending),
-            Some(Stopped::Outdated(_)) => {
-                Err(Failure::new(Kind::Taken, "another process has this node's key")
-                    .because(format!("it has started a higher generation {GENERATION_RAISES_MAX} times"))
-                    .hint("stop the daemon that runs on a copy of this data directory"))
-            }
             None => Ok(Ending::Stop),
         }
     }
@@ -658,7 +653,7 @@ async fn supervise(shared: Arc<Shared>) {
             continue;
         }
         let how = how.ok().flatten();
-        if matches!(how, Some(Stopped::Superseded)) {
+        if matches!(how, Some(Stopped::Superseded | Stopped::Outdated(_))) {
             // `Handle::stopped` reports a mark that is missing.
             let _ = shared.home.mark_superseded();
         }
