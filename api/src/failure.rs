@@ -95,6 +95,8 @@ pub enum Kind {
     HasKeys,
     /// Only an admin may do this.
     NotAdmin,
+    /// This daemon is no longer a member of its overlay.
+    NotMember,
     /// Only a member or an admin may write.
     ReadOnly,
     /// The invite has expired.
@@ -156,6 +158,7 @@ impl Kind {
         (Kind::HasOverlay, Exit::Refused, 409),
         (Kind::HasKeys, Exit::Refused, 409),
         (Kind::NotAdmin, Exit::Refused, 403),
+        (Kind::NotMember, Exit::Refused, 403),
         (Kind::ReadOnly, Exit::Refused, 403),
         (Kind::InviteExpired, Exit::Refused, 410),
         (Kind::InviteUsed, Exit::Refused, 410),

@@ -30,17 +30,21 @@ pub struct GrantRow {
     pub evicted_unix_ms: Option<u64>,
 }
 
-/// `POST /v1/grants`: gives a member another grant. The reply is its [`GrantRow`].
+/// `POST /v1/grants`: changes a member's role, the end of its membership, or both. The reply is its [`GrantRow`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
     /// Its name or its id.
     pub member: String,
-    /// Its new role. A grant never takes rights away.
-    pub role: Role,
-    /// For how long it is a member from now on; for ever if this is left out.
+    /// Its new role; it keeps its role if this is left out. A grant never takes rights away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// For how long it is a member from now on. Without this and `forever`, its membership ends when it did before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
+    /// Whether its membership no longer ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forever: bool,
 }
 
 /// `POST /v1/evict`: puts a member out for good.

@@ -117,7 +117,7 @@ pub use leave::{HandOver, LeaveReply, LeaveRequest};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, Removal, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Overlay, StopReply,
-    StopRequest, Through,
+    StopRequest, Through, Unsent,
 };
 pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};
 pub use schema::{Schema, from_json, to_json, to_printable_json};

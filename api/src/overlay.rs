@@ -110,6 +110,18 @@ pub struct JoinReply {
     pub members: u64,
     /// Live keys.
     pub keys: u64,
+    /// Of a former member that has joined again: its writes that the overlay lacks. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsent: Option<Unsent>,
+}
+
+/// Keys with writes that a former member never sent. They are not in the overlay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unsent {
+    /// Their number.
+    pub keys: u64,
+    /// The path of the file that has them, for `chinwag import`.
+    pub file: String,
 }
 
 /// The inviter.

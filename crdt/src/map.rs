@@ -81,6 +81,12 @@ impl Replica {
         cells.filter_map(version).reduce(Digest::add)
     }
 
+    /// The dots of the writes whose values a key and its fields contain. Of a counter, the last write of each replica.
+    pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = crate::Dot> + 'a {
+        let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
+        cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
+    }
+
     /// The keys with visible content, sorted, without fields.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
         self.roots(Bound::Unbounded, "")

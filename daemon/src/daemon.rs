@@ -251,33 +251,34 @@ impl Handle {
         timeout: impl Into<Option<Duration>>,
     ) -> Result<Written, Failure> {
         let timeout = timeout.into();
-        let engine = self.shared.running().await?;
+        let engine = self.shared.member().await?;
         http::commit(&engine, ops, wait, timeout).await?.map_err(http::write_failure)
     }
 
     /// What a key holds, as of now, on this node.
     ///
     /// # Errors
-    /// Only if the daemon is stopping or overwhelmed.
+    /// If the daemon is no longer a member, or is stopping or overloaded.
     pub async fn get(&self, key: &Key) -> Result<Option<Read>, Failure> {
         let key = key.clone();
-        Ok(self.shared.running().await?.look(move |node, _, _| node.gossip().replica().get(&key)).await?)
+        Ok(self.shared.member().await?.look(move |node, _, _| node.gossip().replica().get(&key)).await?)
     }
 
     /// Asks the owners of a record of the DHT, and returns what came of it.
     ///
     /// # Errors
-    /// Only if the daemon is stopping or overwhelmed.
+    /// If the daemon is no longer a member, or is stopping or overloaded.
     pub async fn dht(&self, ask: Ask) -> Result<chinwag_dht::Reply, Failure> {
-        let engine = self.shared.running().await?;
+        let engine = self.shared.member().await?;
         Ok(http::ask_owners(&engine, ask, DHT_WITHIN).await?)
     }
 
     /// How many members are alive, suspected, down and gone, as this one sees it; it counts itself.
     ///
     /// # Errors
-    /// Only if the daemon is stopping or overwhelmed.
+    /// If the daemon is no longer a member, or is stopping or overloaded.
     pub async fn members(&self) -> Result<chinwag_api::Counts, Failure> {
+        self.shared.member().await?;
         http::members(&self.shared).await
     }
 
@@ -445,6 +446,16 @@ impl Shared {
     /// The engine, while there is one. A restart takes a moment, and this waits for it.
     pub(crate) async fn running(&self) -> Result<Arc<Engine>, Failure> {
         self.engine.read().await.clone().ok_or_else(leaving)
+    }
+
+    /// The engine, for a request that only a member can answer.
+    ///
+    /// # Errors
+    /// `not_member` if this node no longer belongs to its overlay: its state is out of date, and its writes reach no member.
+    pub(crate) async fn member(&self) -> Result<Arc<Engine>, Failure> {
+        let engine = self.running().await?;
+        engine.is_member()?;
+        Ok(engine)
     }
 
     /// Writes `papers`, stops the engine and starts another. If writing fails, nothing changes. If the new engine does not

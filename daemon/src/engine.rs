@@ -106,7 +106,8 @@ impl Engine {
         if let Some(papers) = &papers {
             check_grant(papers, keypair.id())?;
         }
-        let missing = crate::missing::at_start(home, papers.is_some());
+        // A node that has just joined has no databases as a member yet.
+        let missing = crate::missing::at_start(home, papers.is_some() && seed.is_none());
         let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
         let held = records::open(&home.records_path())?;
@@ -325,12 +326,12 @@ impl Engine {
     /// Whether this node still belongs to its overlay.
     ///
     /// # Errors
-    /// If it is evicted. Its writes would reach no other member.
+    /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
     pub(crate) fn is_member(&self) -> Result<(), Failure> {
         let Some(papers) = &self.papers else { return Ok(()) };
         if self.door.has_ended(&papers.grant) {
             return Err(Failure::new(
-                Kind::ReadOnly,
+                Kind::NotMember,
                 format!("this node was a guest of {}, and its time is over", papers.name),
             )
             .hint("ask an admin to prolong it: chinwag grant NAME --for 30d"));
@@ -338,10 +339,15 @@ impl Engine {
         if self.door.admits(&papers.grant) {
             return Ok(());
         }
-        Err(Failure::new(Kind::ReadOnly, format!("this node was evicted from {}", papers.name))
-            .because("no member takes its writes any more")
+        if self.door.roll().leave(&self.keypair.id()).is_some() {
+            return Err(Failure::new(Kind::NotMember, format!("this node has left {}", papers.name))
+                .hint("ask an admin for an invite, and join again with a new key: chinwag join TOKEN"));
+        }
+        Err(Failure::new(Kind::NotMember, format!("this node was evicted from {}", papers.name))
+            .because("it receives no writes any more, and no member accepts its own")
             .hint("chinwag grants    shows who did it, and when")
-            .hint("ask an admin for an invite: `chinwag join TOKEN` makes a new key, and keeps what is stored here"))
+            .hint("chinwag export    prints the keys that are stored here")
+            .hint("ask an admin for an invite, and join again with a new key: chinwag join TOKEN"))
     }
 
     /// What keeps this node from its work: failures, and steps that do not end.

@@ -16,6 +16,7 @@
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
+//! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
 //! | `name` | the name that the daemon was last started with by a flag, if any | 0600 |
@@ -322,6 +323,21 @@ impl Home {
     pub(crate) fn restore_store(&self) -> Result<(), Failure> {
         self.remove_papers()?;
         self.rename_store(&self.store_aside_path(), &self.store_path())
+    }
+
+    /// Renames the store and the DHT's records, so that the next engine starts without them. An engine that has them open isn't
+    /// disturbed. Previously renamed files are replaced.
+    ///
+    /// # Errors
+    /// If a file can't be renamed. Calling it again renames the rest.
+    pub(crate) fn set_databases_aside(&self) -> Result<(), Failure> {
+        if self.records_path().exists() {
+            self.rename(&self.records_path(), &self.dir.join("records-before-join.redb"))?;
+        }
+        if self.store_path().exists() {
+            self.rename_store(&self.store_path(), &self.store_aside_path())?;
+        }
+        Ok(())
     }
 
     /// Renames a store and its journal. On error both keep their names.

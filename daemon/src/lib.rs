@@ -61,6 +61,7 @@ mod service;
 pub mod snapshots;
 mod storage;
 mod unattended;
+mod unsent;
 
 pub use chinwag_api::{Failure, Kind as FailureKind};
 pub use chinwag_crdt::{Op, Read};

@@ -1,8 +1,11 @@
 //! Putting members out: a stolen machine, and the machine of the only admin.
 
-use crate::harness::{Ground, agree, eventually, register, set, so};
+use crate::harness::{Ground, agree, del, eventually, register, set, so};
 use chinwag_api::{EvictRequest, JoinRequest, Kind};
+use chinwag_daemon::config::{JoinBy, parse_invite};
+use chinwag_daemon::{Config, Op, Wait};
 use std::fs;
+use std::time::Duration;
 
 fn of(member: &str) -> EvictRequest {
     EvictRequest { member: member.into(), root: None, renew: None, dry_run: false }
@@ -70,7 +73,7 @@ async fn a_stolen_machine_is_out_and_stays_out() {
 }
 
 #[tokio::test]
-async fn an_evicted_machine_joins_anew_with_what_it_has_written() {
+async fn an_evicted_machine_joins_again_with_a_new_key() {
     let ground = Ground::new();
     let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write_everywhere(vec![set("greeting", "hello")]).await;
@@ -78,12 +81,13 @@ async fn an_evicted_machine_joins_anew_with_what_it_has_written() {
     alpha.client.evict(&of("gamma")).await.unwrap();
     eventually("gamma knows it", async || {
         let refused = gamma.write(vec![set("late", "x")]).await;
-        so(refused.as_ref().is_err_and(|e| e.kind == Kind::ReadOnly), || format!("{refused:?}"))
+        so(refused.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{refused:?}"))
     })
     .await;
     let told = ground.cli(["-n", "gamma", "join", &alpha.invite().await]).await.exits(0);
     assert!(told.out.starts_with("✓ joined home"), "{told:?}");
     agree(&[&alpha, &beta, &gamma]).await;
+    assert!(!told.err.contains("never sent"), "{told:?}");
     assert_ne!(gamma.status().await.id, before);
     assert_eq!(gamma.get("greeting").await, Ok(register("hello")));
     gamma.write_everywhere(vec![set("late", "x")]).await;
@@ -148,11 +152,96 @@ async fn a_guest_is_out_when_its_time_is_over_until_an_admin_prolongs_it() {
     let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     eventually("its time is over", async || {
         let refused = guest.write(vec![set("late", "x")]).await;
-        so(refused.is_err_and(|e| e.kind == Kind::ReadOnly), || "it is still a member".into())
+        so(refused.is_err_and(|e| e.kind == Kind::NotMember), || "it is still a member".into())
     })
     .await;
     agree(&[&alpha, &beta]).await;
     ground.type_in("-n alpha grant guest --for 30d").await.exits(0);
     agree(&[&alpha, &beta, &guest]).await;
     guest.write_everywhere(vec![set("late", "x")]).await;
+}
+
+#[tokio::test]
+async fn grant_changes_only_what_its_flags_name() {
+    let ground = Ground::new();
+    let [alpha] = ground.overlay(["alpha"]).await;
+    let invite = ground.type_in("-n alpha invite --role reader --for 1h --json").await.exits(0).json();
+    let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
+    agree(&[&alpha, &guest]).await;
+    let grant = async |flags: &str| {
+        let row = ground.type_in(&format!("-n alpha grant guest {flags} --json")).await.exits(0).json();
+        (row["role"].as_str().unwrap().to_owned(), row["ends_unix_ms"].as_u64())
+    };
+    ground.type_in("-n alpha grant guest").await.exits(2);
+    let (role, end) = grant("--for 30d").await;
+    assert!(role == "reader" && end.is_some(), "{role} {end:?}");
+    assert_eq!(grant("--role member").await, ("member".to_owned(), end));
+    ground.type_in("-n alpha grant guest --role admin").await.exits(2).says("--forever");
+    ground.type_in("-n alpha grant guest --for 1h").await.exits(4).says("never takes rights away");
+    assert_eq!(grant("--forever").await, ("member".to_owned(), None));
+}
+
+#[tokio::test]
+async fn an_evicted_daemon_answers_no_question_about_the_overlay() {
+    let ground = Ground::new();
+    let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+    alpha.write_everywhere(vec![set("greeting", "hello")]).await;
+    alpha.client.evict(&of("beta")).await.unwrap();
+    eventually("beta refuses reads", async || {
+        let read = beta.get("greeting").await;
+        so(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
+    })
+    .await;
+    for command in ["get greeting", "keys", "members", "diff alpha", "trace greeting", "dht get x", "invite"]
+    {
+        ground.type_in(&format!("-n beta {command}")).await.exits(4).says("was evicted from home");
+    }
+    assert!(ground.type_in("-n beta export").await.exits(0).out.contains("hello"));
+}
+
+#[tokio::test]
+async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_writes() {
+    let ground = Ground::new();
+    let [mut alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+    beta.write_everywhere(vec![set("sent", "1"), set("kept", "good")]).await;
+    alpha.kill_9();
+    beta.write(vec![set("unsent", "2"), del("kept")]).await.unwrap();
+    beta.kill_9();
+    alpha.start_again().await;
+    alpha.client.evict(&of("beta")).await.unwrap();
+    beta.start_again().await;
+
+    let invite = ground.type_in("-n alpha invite --role reader --json").await.exits(0).json();
+    let joined = ground.cli(["-n", "beta", "--json", "join", invite["token"].as_str().unwrap()]).await;
+    let unsent = joined.exits(0).json()["unsent"].clone();
+    agree(&[&alpha, &beta]).await;
+    assert_eq!(beta.get("kept").await, Ok(register("good")));
+    assert_eq!(alpha.get("unsent").await.unwrap_err().kind, Kind::NoSuchKey);
+    assert_eq!(unsent["keys"], 1);
+    ground.cli(["-n", "alpha", "import", unsent["file"].as_str().unwrap()]).await.exits(0);
+    assert_eq!(alpha.get("unsent").await, Ok(register("2")));
+}
+
+#[tokio::test]
+async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
+    let ground = Ground::new();
+    let [alpha] = ground.overlay(["alpha"]).await;
+    let config = Config {
+        listen: vec!["127.0.0.1:0".parse().unwrap()],
+        join: Some(JoinBy::Invite(parse_invite(&alpha.invite().await).unwrap())),
+        ..Config::new(ground.data("beta"), "beta".parse().unwrap())
+    };
+    let beta = chinwag_daemon::Daemon::start(config).await.unwrap();
+    eventually("beta is evicted", async || alpha.client.evict(&of("beta")).await.map_err(|e| e.to_string()))
+        .await;
+    let key = "greeting".parse().unwrap();
+    eventually("beta refuses reads", async || {
+        let read = beta.get(&key).await;
+        so(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
+    })
+    .await;
+    let written = beta.write(vec![Op::Delete { key, kind: None }], Wait::Local, Duration::ZERO).await;
+    assert_eq!(written.unwrap_err().kind, Kind::NotMember);
+    assert_eq!(beta.members().await.unwrap_err().kind, Kind::NotMember);
+    beta.stop().await;
 }

@@ -9,25 +9,34 @@ use std::time::Duration;
 
 /// Give a member another role, or a guest more time
 ///
-/// Only an admin can do this. The member needn't be there: it gets the grant when it returns. A grant never takes rights away;
-/// to do that, evict the member and invite it anew.
+/// Only what a flag names changes. Only an admin can do this. The member may be offline: it gets the grant when it returns. A
+/// grant never takes rights away; to do that, evict the member and invite it again.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct GrantArgs {
     /// The name or the id of a member
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
-    /// Its role
-    #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
-    role: RoleArg,
-    /// For how long it is a member from now on, such as 30d; for ever without this
-    #[arg(long = "for", value_name = "TIME", value_parser = guest_life)]
+    /// Its new role
+    #[arg(long, value_enum, value_name = "ROLE", group = "change")]
+    role: Option<RoleArg>,
+    /// For how long it is a member from now on, such as 30d
+    #[arg(long = "for", value_name = "TIME", value_parser = guest_life, group = "change")]
     guest: Option<Duration>,
+    /// Make a guest a member without an end
+    #[arg(long, conflicts_with = "guest", group = "change")]
+    forever: bool,
 }
 
 impl GrantArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let for_s = self.guest.map(|life| life.as_secs());
-        let request = GrantRequest { member: self.member, role: self.role.into(), for_s };
+        let request = GrantRequest {
+            member: self.member,
+            role: self.role.map(Into::into),
+            for_s,
+            forever: self.forever,
+        };
         let grant = context.client()?.grant(&request).await?;
         if !context.out.json(&grant)? {
             let until = grant.ends_unix_ms.map(|ends| format!(" until {}", time::moment(ends)));

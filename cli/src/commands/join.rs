@@ -3,7 +3,7 @@ mod own_keys;
 use super::Context;
 use super::progress;
 use crate::{End, choose, daemon, process, text};
-use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Kind, Schema, Status};
+use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Kind, Schema, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use own_keys::{OwnKeys, Settled};
@@ -23,6 +23,8 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 ///
 /// Without a running daemon one is started in the background. On a member of the same overlay, an invite shows the way to
 /// the others when all addresses have changed.
+///
+/// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag import`.
 ///
 /// Keys that this daemon holds already are saved to a file first. `--merge` or `--leave-keys` decides about them; without
 /// either, `join` asks on a terminal and refuses elsewhere.
@@ -79,6 +81,14 @@ impl JoinArgs {
             return Ok(Exit::Yes);
         }
         context.out.done(&summary(&joined.reply, joined.was_member))?;
+        if let Some(Unsent { keys, file }) = &joined.reply.unsent {
+            let (keys, file) = (text::count(*keys, "key"), printable(file));
+            let import = context.out.spell(&format!("chinwag import {file}"));
+            context.out.say(&format!(
+                "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
+                 review the file, and to write them again: {import}"
+            ))?;
+        }
         if let Some(settled) = &joined.own_keys {
             context.out.say(&settled.summary(&joined.reply.overlay.name))?;
         }

@@ -2,8 +2,9 @@ use super::Context;
 use crate::{End, daemon};
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{OverlayName, RootCode};
+use ratatui::crossterm::terminal;
 use serde::Serialize;
-use std::io::{BufRead as _, IsTerminal as _};
+use std::io::{self, BufRead, IsTerminal as _};
 
 /// Show the overlay's root code, to be kept on paper
 ///
@@ -61,12 +62,49 @@ impl RootArgs {
     }
 }
 
-/// Reads a root code from standard input, where it stays out of the shell's history.
+/// Reads a root code from standard input, where it stays out of the shell's history. A terminal doesn't show it.
 pub(super) fn read_code(context: &mut Context) -> Result<String, End> {
-    if std::io::stdin().is_terminal() {
-        context.out.prose("Root code:")?;
-    }
     let mut code = String::new();
-    std::io::stdin().lock().read_line(&mut code)?;
+    if io::stdin().is_terminal() {
+        // Raw mode comes first: input that follows the prompt at once would be echoed otherwise.
+        terminal::enable_raw_mode()?;
+        let typed = context.out.prose("Root code (not shown):\r").map(|()| read_raw_line(io::stdin().lock()));
+        terminal::disable_raw_mode()?;
+        code = typed??.ok_or_else(|| Failure::new(Kind::Refused, "cancelled; nothing was done"))?;
+    } else {
+        io::stdin().lock().read_line(&mut code)?;
+    }
     Ok(code.trim().to_owned())
+}
+
+/// Reads a line from a terminal in raw mode, which leaves line editing and Ctrl-C to the program. `None` if it is cancelled.
+fn read_raw_line(input: impl BufRead) -> io::Result<Option<String>> {
+    const CTRL_C: u8 = 0x03;
+    const CTRL_D: u8 = 0x04;
+    const BACKSPACE: u8 = 0x08;
+    const CTRL_U: u8 = 0x15;
+    const DELETE: u8 = 0x7f;
+    let mut line = String::new();
+    for byte in input.bytes() {
+        match byte? {
+            b'\r' | b'\n' => return Ok(Some(line)),
+            CTRL_C | CTRL_D => break,
+            BACKSPACE | DELETE => _ = line.pop(),
+            CTRL_U => line.clear(),
+            byte => line.push(char::from(byte)),
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_line_can_be_corrected_and_cancelled() {
+        let read = |typed: &str| read_raw_line(typed.as_bytes()).unwrap();
+        assert_eq!(read("wrong\x15cwrooz\x7ft\rnext").as_deref(), Some("cwroot"));
+        assert_eq!([read("cwroot\x03\r"), read("\x04"), read("cwroot")], [None, None, None]);
+    }
 }

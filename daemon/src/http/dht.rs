@@ -46,8 +46,7 @@ pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWrit
     };
     let expires = end(request.expires_ms)?;
     let quorum = request.quorum.map(|n| n as usize);
-    let engine = daemon.running().await?;
-    engine.is_member()?;
+    let engine = daemon.member().await?;
     let ask = Ask::Put { key: key.clone(), edit, expires, quorum };
     let told = Told::ask(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = told.outcome()? else { unreachable!("a put is stored") };
@@ -134,8 +133,7 @@ pub(super) async fn put_blob(State(daemon): Daemon, uri: Uri, body: Text) -> Ans
     let hash = BlobHash::of(&body);
     let quorum = query.quorum.map(|n| n as usize);
     let ask = Ask::PutBlob { bytes: (&*body).into(), expires, quorum };
-    let engine = daemon.running().await?;
-    engine.is_member()?;
+    let engine = daemon.member().await?;
     let told = Told::ask(&engine, ask, RecordKey::Blob(hash), query.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = told.outcome()? else { unreachable!("a put is stored") };
     Ok(Reply(DhtBlob {

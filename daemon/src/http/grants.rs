@@ -12,7 +12,7 @@ use crate::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{
-    Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError,
+    Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError, WallTime,
 };
 use chinwag_membership::Input;
 use chinwag_node::Node;
@@ -109,42 +109,62 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
 }
 
 pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
-    let GrantRequest { member, role, for_s } = parse(&body)?;
-    let engine = daemon.running().await?;
+    let request: GrantRequest = parse(&body)?;
+    let engine = daemon.member().await?;
     let overlay = papers(&engine)?;
-    let Named { name, id } = find(&engine, member, "grant").await?;
-    check_end(role, for_s)?;
-    engine.is_member()?;
-    let until = for_s.map(|s| clock::wall().plus_ms(s.saturating_mul(1_000)));
+    let Named { name, id } = find(&engine, request.member.clone(), "grant").await?;
+    let (members, mut roll, now) = (shown(&engine).await?, engine.door.roll(), clock::wall());
+    let shown = members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == id);
+    let Some((shown, before)) = shown.and_then(|shown| Some((shown, roll.grant(shown).ok()?.clone()))) else {
+        return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
+            .hint("invite it again: chinwag invite")
+            .into());
+    };
+    let (role, until) = changed_terms(&name, &before, &request, now)?;
     let grant = engine.door.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
-    let notice = Arc::new(Notice::Grant(grant.clone()));
-    let mut after = engine.door.roll();
-    after
-        .merge(overlay.overlay(), [notice.clone()])
+    let notices = vec![Arc::new(Notice::Grant(grant.clone()))];
+    roll.merge(overlay.overlay(), notices.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    let members = shown(&engine).await?;
-    let present = members.iter().find(|(_, shown)| shown.node() == id).map_or(&grant, |(_, shown)| shown);
-    match after.grant(present) {
-        Err(_) => {
-            return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
-                .hint("invite it anew: chinwag invite")
-                .into());
-        }
-        Ok(counts) if *counts != grant => {
-            return Err(Failure::new(
-                Kind::Refused,
-                format!("{name} has this grant or a better one already"),
-            )
+    if roll.grant(shown) != Ok(&grant) {
+        return Err(Failure::new(Kind::Refused, format!("{name} has this grant or a better one already"))
             .because("a grant never takes rights away")
             .hint(format!("to take them away: chinwag evict {name}, and then chinwag invite"))
             .into());
-        }
-        Ok(_) => {}
     }
-    engine.send(Command::Input(Input::Notices(vec![notice]).into()))?;
+    engine.send(Command::Input(Input::Notices(notices).into()))?;
     let by = engine.keypair.id();
     let by = engine.look(move |_, observer, _| observer.name(&by)).await?;
     Ok(Reply(row(name, &grant, by)))
+}
+
+/// The role and the end of a member's new grant. What the request doesn't name stays as in `before`.
+fn changed_terms(
+    name: &str,
+    before: &Grant,
+    request: &GrantRequest,
+    now: WallTime,
+) -> Result<(Role, Option<WallTime>), Failure> {
+    let invalid = |message: String| Failure::new(Kind::BadRequest, message);
+    let role = request.role.unwrap_or(before.role());
+    check_end(role, request.for_s)?;
+    let until = match (request.for_s, request.forever) {
+        (Some(_), true) => return Err(invalid("`for_s` and `forever` exclude each other".into())),
+        (Some(s), false) => Some(now.plus_ms(s.saturating_mul(1_000))),
+        (None, true) => None,
+        (None, false) if request.role.is_none() => {
+            return Err(invalid("the request changes nothing: give `role`, `for_s` or `forever`".into()));
+        }
+        (None, false) => before.until(),
+    };
+    match until {
+        Some(_) if role == Role::Admin => {
+            Err(invalid(format!("{name} is a guest, and an admin can't be one"))
+                .hint(format!("chinwag grant {name} --role admin --forever")))
+        }
+        Some(end) if end <= now => Err(invalid(format!("{name} was a guest, and its time is over"))
+            .hint(format!("chinwag grant {name} --role {role} --for 30d"))),
+        _ => Ok((role, until)),
+    }
 }
 
 /// Refuses an end for an admin's grant: with the last admin's, the overlay would end too.

@@ -109,10 +109,43 @@ fn router(shared: Arc<Shared>) -> Router {
         .route(paths::HEALTHZ, get(read::health))
         .route(paths::READYZ, get(read::health))
         .route(paths::METRICS, get(metrics::metrics))
+        .route_layer(middleware::from_fn_with_state(shared.clone(), members_only))
         .fallback(no_such_path)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn_with_state(shared.clone(), answer))
         .with_state(shared)
+}
+
+/// The paths that a daemon still serves when it is no longer a member: they describe or maintain the daemon itself, save its keys,
+/// or bring it back. `grant` and `evict` check for themselves, because the root code works on any machine.
+const OPEN_TO_FORMER_MEMBERS: &[&str] = &[
+    paths::ROOT,
+    paths::V1,
+    paths::VERSION,
+    paths::STATUS,
+    paths::EVENTS,
+    paths::DOCTOR,
+    paths::HEALTHZ,
+    paths::READYZ,
+    paths::METRICS,
+    paths::CHECK,
+    paths::COMPACT,
+    paths::CELLS,
+    paths::SNAPSHOT,
+    paths::GRANTS,
+    paths::EVICT,
+    paths::INIT,
+    paths::JOIN,
+    paths::LEAVE,
+    paths::STOP,
+];
+
+/// Refuses all other paths on a daemon that is no longer a member.
+async fn members_only(State(daemon): Daemon, request: Request, next: Next) -> Result<Response, Refused> {
+    if !OPEN_TO_FORMER_MEMBERS.contains(&request.uri().path()) {
+        daemon.member().await?;
+    }
+    Ok(next.run(request).await)
 }
 
 async fn answer(State(daemon): Daemon, request: Request, next: Next) -> Response {

@@ -14,6 +14,7 @@ use crate::network::admission::Admission;
 use crate::observe::Observer;
 use crate::service;
 use crate::storage::Offer;
+use crate::unsent::OwnWrites;
 use axum::extract::State;
 use chinwag_api::{
     Failure, HandOver, InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Kind,
@@ -179,8 +180,7 @@ pub(super) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
     joined(&daemon, inviter, Some(address), started).await
 }
 
-/// An evicted node joins anew with another key. It keeps its store: what it has written and no other member has yet is passed on, as
-/// by any member.
+/// A former member joins again with a new key and an empty store. Its unsent writes go to a file.
 async fn rejoin(
     daemon: &Arc<Shared>,
     papers: &Papers,
@@ -189,11 +189,17 @@ async fn rejoin(
     started: Instant,
 ) -> Answered<JoinReply> {
     let key = Keypair::from_secret(clock::entropy());
+    let own_writes = OwnWrites::read(&*daemon.running().await?, daemon.home.dir()).await?;
     let Redeemed { grant, inviter, address } = ask(&key, &invite, within).await?;
+    own_writes.save()?;
+    // Before the new grant is stored: after a crash in between, a member would send the old store's writes.
+    daemon.home.set_databases_aside()?;
     daemon.home.change_key(&key)?;
     let papers = Papers { name: papers.name.clone(), grant };
     daemon.restart(&papers, Some((inviter, invite.addresses)), OwnStore::Keep).await?;
-    joined(daemon, inviter, Some(address), started).await
+    let Reply(reply) = joined(daemon, inviter, Some(address), started).await?;
+    let unsent = own_writes.keep_unsent(&*daemon.running().await?).await?;
+    Ok(Reply(JoinReply { unsent, ..reply }))
 }
 
 async fn refuse_keys(daemon: &Shared, leave_keys: bool) -> Result<(), Failure> {
@@ -223,6 +229,7 @@ async fn joined(
         after_ms: started.elapsed().as_millis() as u64,
         members: seen.in_step.of,
         keys: seen.keys,
+        unsent: None,
     }))
 }
 
@@ -230,8 +237,7 @@ async fn joined(
 async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
     let by = Instant::now() + MEET_WITHIN;
     while Instant::now() < by {
-        let engine = daemon.running().await?;
-        engine.is_member()?;
+        let engine = daemon.member().await?;
         if engine
             .look(move |node, _, _| node.gossip().peers().any(|p| p.peer == inviter && p.in_step))
             .await?

@@ -94,7 +94,7 @@ enum Next {
 }
 
 impl Watcher {
-    /// The next frame; `None` when the daemon stops.
+    /// The next frame; `None` when the daemon stops or is no longer a member.
     async fn frame(&mut self) -> Option<Bytes> {
         let quiet_until = Instant::now() + KEEP_ALIVE;
         loop {
@@ -104,7 +104,8 @@ impl Watcher {
                     return Some(self.ready());
                 }
                 Next::Changes { .. } => match timeout_at(quiet_until, self.changes.next()).await {
-                    Err(_) => return Some(COMMENT),
+                    // A former member receives no changes. The client reconnects, and gets the error.
+                    Err(_) => return self.daemon.member().await.ok().map(|_| COMMENT),
                     Ok(told) => match told? {
                         Ok(told) if self.pattern.matches(told.subject()) => return Some(told.frame()),
                         Ok(_) => {}

@@ -33,8 +33,7 @@ pub(super) async fn write(
     };
     // The body keeps its room until the request is answered.
     let ((ops, asked), request, _body) = offload(is_large, parse).await??;
-    let engine = daemon.running().await?;
-    engine.is_member()?;
+    let engine = daemon.member().await?;
     let timeout = request.timeout_ms.map(Duration::from_millis);
     if let Some(Wait::Members(wanted)) = request.wait {
         can_wait_for(&engine, u64::from(wanted)).await?;

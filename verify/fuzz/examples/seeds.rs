@@ -526,6 +526,7 @@ fn json() {
     };
     choose("json", "entry", 21, chinwag_api::to_json(&entry).as_bytes());
     let joined = chinwag_api::JoinReply {
+        unsent: None,
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
         through: chinwag_api::Through { name: "ada".into(), address: Some(samples::address(2)) },
         after_ms: 4,
