@@ -27,8 +27,11 @@ pub struct Held {
     pub key: RecordKey,
     /// The content.
     pub body: Body,
-    /// The member whose quota it uses. See [`Record::publisher`].
+    /// See [`Record::publisher`].
     pub publisher: NodeId,
+    /// Whether it uses the publisher's quota. A blob that another owner has handed over doesn't: it has no signature, so that owner
+    /// could name any member.
+    pub is_charged: bool,
     /// When it is hidden.
     pub expires: Option<WallTime>,
     /// How long it is kept if it is hidden or a tombstone.
@@ -63,7 +66,17 @@ impl Held {
             Content::Cell(cell) => (Body::Cell(cell), None),
             Content::Blob(bytes) => (Body::Blob { len: bytes.len() as u32 }, Some(bytes)),
         };
-        (Held { key, body, publisher, expires, retention: Retention { since: Uptime::ZERO, ttl_ms } }, blob)
+        (
+            Held {
+                key,
+                body,
+                publisher,
+                is_charged: true,
+                expires,
+                retention: Retention { since: Uptime::ZERO, ttl_ms },
+            },
+            blob,
+        )
     }
 
     /// The record, given a blob's bytes; `None` if they are needed and missing.
@@ -128,7 +141,8 @@ impl Held {
                     self.retention = longer;
                 }
                 self.expires = self.expires.zip(other.expires).map(|(mine, theirs)| mine.max(theirs));
-                self.publisher = self.publisher.max(other.publisher);
+                (self.is_charged, self.publisher) =
+                    (self.is_charged, self.publisher).max((other.is_charged, other.publisher));
             }
         }
         Ok(())
@@ -160,7 +174,14 @@ impl Held {
     pub(crate) fn entombed(&self, since: Uptime) -> Option<Held> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.entombed()?;
         let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_LIFE_MS_MAX });
-        Some(Held { key: self.key.clone(), publisher, body: Body::Cell(cell), expires: None, retention })
+        Some(Held {
+            key: self.key.clone(),
+            publisher,
+            is_charged: true,
+            body: Body::Cell(cell),
+            expires: None,
+            retention,
+        })
     }
 }
 
@@ -195,7 +216,14 @@ mod tests {
         let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
         let key = RecordKey::Cell("motto".parse().unwrap());
         let retention = Retention { since: Uptime::ZERO, ttl_ms: 0 };
-        let row = Held { key, publisher: cell.publisher(), body: Body::Cell(cell), expires: None, retention };
+        let row = Held {
+            key,
+            publisher: cell.publisher(),
+            is_charged: true,
+            body: Body::Cell(cell),
+            expires: None,
+            retention,
+        };
         let is_genuine = |held: &Held| held.to_record(None).unwrap().is_genuine(&Verifier::default(), HERE);
         assert!(!is_genuine(&row));
 

@@ -211,6 +211,7 @@ impl Store {
     ) -> Result<Option<Id>, PutError> {
         let id = record.key.id();
         let (mut held, mut blob) = Held::of(record);
+        held.is_charged = !passed_on || held.cell().is_some();
         // A change that only removes is accepted even if the cell stays too large.
         let adds = held.cell().is_some_and(|cell| !cell.is_deleted());
         held.retention.since = self.uptime;
@@ -375,8 +376,11 @@ impl Store {
         if blob_bytes + held.blob_bytes() > limits.blob_bytes_max {
             return Err(PutError::Blobs { bytes_max: limits.blob_bytes_max, bytes: blob_bytes });
         }
+        if !held.is_charged {
+            return Ok(());
+        }
         let mut usage = self.usage_of(&held.publisher);
-        if let Some(own) = before.filter(|before| before.publisher == held.publisher) {
+        if let Some(own) = before.filter(|before| before.is_charged && before.publisher == held.publisher) {
             usage.subtract(own);
         }
         if usage.records >= limits.publisher_records_max {
@@ -391,7 +395,9 @@ impl Store {
 
     fn insert(&mut self, id: Id, held: Arc<Held>, is_hidden: bool) {
         self.all.add(&held);
-        self.publishers.entry(held.publisher).or_default().add(&held);
+        if held.is_charged {
+            self.publishers.entry(held.publisher).or_default().add(&held);
+        }
         self.deadlines.insert(id, &held, is_hidden);
         let shown = if is_hidden { held.entombed(self.uptime).map(Arc::new) } else { Some(held.clone()) };
         let shown = shown.map(|shown| (shown.clone(), shown.digest()));
@@ -402,7 +408,7 @@ impl Store {
         let Row { held, is_hidden, .. } = self.rows.remove(id)?;
         self.all.subtract(&held);
         self.deadlines.remove(*id, &held, is_hidden);
-        if let Some(usage) = self.publishers.get_mut(&held.publisher) {
+        if let Some(usage) = self.publishers.get_mut(&held.publisher).filter(|_| held.is_charged) {
             usage.subtract(&held);
             if usage.records == 0 {
                 self.publishers.remove(&held.publisher);
