@@ -376,6 +376,13 @@ impl Replica {
         self.promise_piece(&Promise { clock: Clock::new(), doomed, floors })
     }
 
+    /// The doomed dots of a promise that this replica hasn't marked, as a piece without a clock.
+    pub fn missing_markers(&self, promise: Promise) -> Promise {
+        let mut doomed = promise.doomed;
+        doomed.retain(|(dot, key)| !self.clock.covers(*dot) && !self.cells.doomed().contains(*dot, key));
+        Promise { doomed, ..Promise::default() }
+    }
+
     /// Applies the markers of a piece of a promise, and adds its clock to that of the open session, if any. Pieces with
     /// markers precede [`promise`](Replica::promise); those with a clock follow it, in the same commit. Nothing may be
     /// staged. Returns the visible changes.

@@ -361,6 +361,7 @@ impl AntiEntropy {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
                 self.pull.compare_latest(cx, state, from);
+                self.transfer.corrupt(from);
             }
             _ => {}
         }

@@ -45,6 +45,8 @@ pub(crate) struct Transfer {
     is_writing: bool,
     /// Peers with our clock and another state.
     differing: BTreeSet<NodeId>,
+    /// Settled peers with our clock and another state, whose markers are still to be fetched.
+    corrupt: BTreeSet<NodeId>,
     /// Peers that couldn't supply all cells lost on our disk.
     asked_in_vain: BTreeSet<NodeId>,
     /// When this process started.
@@ -88,6 +90,8 @@ enum Method {
     BySketch { symbols: Vec<Symbol>, requested: usize },
     /// The cells that haven't arrived. After a repair the clock isn't extended.
     ByName { differing: Differing, is_repair: bool },
+    /// No cells, only the doomed dots in the peer's promise.
+    Markers,
     /// All cells in key order.
     ByRange,
 }
@@ -113,6 +117,7 @@ impl Transfer {
             rows,
             is_writing: false,
             differing,
+            corrupt: BTreeSet::new(),
             asked_in_vain,
             began: now,
             session_is_old,
@@ -124,7 +129,7 @@ impl Transfer {
     }
 
     pub(crate) fn coming(&self) -> Option<Coming> {
-        let request = self.request.as_ref()?;
+        let request = self.request.as_ref().filter(|request| !matches!(request.method, Method::Markers))?;
         Some(Coming { from: request.peer, cells: request.cells, of: request.of })
     }
 
@@ -150,6 +155,12 @@ impl Transfer {
     /// A peer has held our clock and another state for too long.
     pub(crate) fn differs(&mut self, peer: NodeId) {
         self.differing.insert(peer);
+    }
+
+    /// A settled peer has our clock and another state. Two versions of one write may have doomed different dots that never
+    /// arrive. No client can overwrite these markers, so both sides take the other's.
+    pub(crate) fn corrupt(&mut self, peer: NodeId) {
+        self.corrupt.insert(peer);
     }
 
     pub(crate) fn connected(&mut self, peer: NodeId) {
@@ -187,6 +198,8 @@ impl Transfer {
             self.differing.iter().copied().find(|peer| state.is_able(*peer)).or_else(|| needed(cx))
         {
             self.open(cx, peer, false, differing::symbols_for(state, peer));
+        } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.is_able(*peer)) {
+            self.ask(cx, peer, Method::Markers, |number| Message::Open { number, symbols: 0, repair: true });
         }
     }
 
@@ -300,6 +313,7 @@ impl Transfer {
             method if request.pieces.is_some() => {
                 self.ask(cx, peer, method, |number| Message::NextPiece { number });
             }
+            Method::Markers => self.request = None,
             Method::Opening { .. } | Method::ByRange => self.ask_by_range(cx, replica, peer),
             Method::ByName { differing, is_repair } => self.ask_by_name(cx, peer, differing, is_repair),
             Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
@@ -358,12 +372,19 @@ impl Transfer {
             return Ok(());
         }
         self.admit(cx, state, from, &piece)?;
-        let Some(request @ Request { method: Method::Opening { .. } | Method::BySketch { .. }, .. }) =
-            &mut self.request
+        let Some(
+            request @ Request {
+                method: Method::Opening { .. } | Method::BySketch { .. } | Method::Markers,
+                ..
+            },
+        ) = &mut self.request
         else {
             return Ok(());
         };
         request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
+        if matches!(request.method, Method::Markers) {
+            piece = state.replica().missing_markers(piece);
+        }
         if piece.has_markers() {
             self.rows.push((from, Row::Piece(piece)));
         } else {
@@ -419,6 +440,12 @@ impl Transfer {
             Method::Opening { symbols: requested, .. } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
             Method::BySketch { requested, .. } => by_sketch(*requested),
+            Method::Markers => {
+                let missing = state.replica().missing_markers(promise);
+                self.rows.extend(missing.has_markers().then_some((from, Row::Piece(missing))));
+                self.request = None;
+                return Ok(());
+            }
             Method::ByName { .. } | Method::ByRange => return Ok(()),
         };
         request.of = usize::try_from(cells).ok();
