@@ -59,6 +59,9 @@ pub struct EvictRequest {
     /// Of what the member has signed as an admin, renew only what is about these nodes. Without this, everything is renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
+    /// Nodes that the member has evicted as an admin, and that are to be members again. They get a new grant if they need one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readmit: Vec<NodeId>,
     /// Only say what would happen.
     #[serde(default)]
     pub dry_run: bool,

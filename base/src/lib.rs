@@ -33,7 +33,7 @@ pub use mark::{Mark, MarkKind};
 pub use name::{Name, OverlayName};
 pub use pattern::{Pattern, PatternError};
 pub use role::Role;
-pub use roll::{Notice, Roll};
+pub use roll::{Exclusion, Notice, Roll};
 pub use root_code::{RootCode, RootCodeError};
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};

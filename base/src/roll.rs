@@ -18,6 +18,7 @@ use crate::digest::Digest;
 use crate::grant::{Eviction, Grant, GrantError};
 use crate::identity::{NodeId, OverlayId};
 use crate::limits::{LEAVES_MAX, MEMBERS_MAX, ROLL_NOTICES_MAX};
+use crate::role::Role;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -121,11 +122,22 @@ impl<N: Ord + Copy> Evicted<N> {
     }
 }
 
+/// Why a node with a verified grant is no member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exclusion<'a> {
+    /// It has left, or it or an admin behind its grants is evicted.
+    Removed(&'a Eviction),
+    /// It was a guest; this grant ended last. Only the local clock says so, so this is never stored or sent.
+    Ended(&'a Grant),
+}
+
 /// The notices of an overlay, and what they mean.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Roll {
     notices: BTreeMap<Place, Arc<Notice>>,
     evicted: Evicted<NodeId>,
+    /// The grants among `notices`, by subject.
+    grants_of: BTreeMap<NodeId, Vec<Arc<Notice>>>,
     /// One leave per node. They have their own bound, so that they never displace an eviction.
     leaves: BTreeMap<NodeId, (Place, Arc<Notice>)>,
 }
@@ -197,6 +209,10 @@ impl Roll {
         }
         let evictions = self.evictions().map(|eviction| (eviction.admins().collect(), eviction.node()));
         self.evicted = Evicted::read(evictions);
+        self.grants_of.clear();
+        for grant in self.notices.values().filter(|notice| matches!(***notice, Notice::Grant(_))) {
+            self.grants_of.entry(grant.node()).or_default().push(grant.clone());
+        }
         grants_first(new.values()).cloned().collect()
     }
 
@@ -247,36 +263,67 @@ impl Roll {
         self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
     }
 
-    /// Whether the subject of this grant belongs to the overlay, by this grant or by one in the roll.
+    /// Whether no removal voids this grant, or another one of its subject in the roll. A guest's end is ignored.
     pub fn admits(&self, shown: &Grant) -> bool {
-        self.counts(shown) || self.grant(shown).is_ok()
+        self.grants(shown).next().is_some()
     }
 
-    /// The grant that counts for the subject of `shown`: this one, or one in the roll that gives a better role or a later end.
+    /// The grant that gives the subject of `shown` its rights at `now`: of its grants that are valid then, the one with the highest
+    /// role, and then the latest end. Every decision about a node's role is made here. `shown` must have been verified.
+    ///
+    /// # Errors
+    /// Why the node is no member at `now`.
+    pub fn rights<'a>(&'a self, shown: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
+        if let Some(grant) =
+            self.grants(shown).filter(|grant| end(grant) > now).max_by_key(|grant| worth(grant))
+        {
+            return Ok(grant);
+        }
+        Err(match self.grants(shown).max_by_key(|grant| (end(grant), grant.role())) {
+            Some(last) => Exclusion::Ended(last),
+            None => Exclusion::Removed(self.removal_behind(shown)),
+        })
+    }
+
+    /// The best grant of the subject of `shown`, whether it has ended or not. For a node's present role, see [`Roll::rights`].
     ///
     /// # Errors
     /// The eviction or leave that voids them, if none counts.
     pub fn grant<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, &'a Eviction> {
-        if let Some(leave) = self.leave(&shown.node()) {
-            return Err(leave);
-        }
-        let worth = |grant: &&Grant| {
-            let until = grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX));
-            (grant.role(), until, Reverse(grant.admins().count()))
-        };
-        let others = self.notices.values().filter_map(|notice| match &**notice {
-            Notice::Grant(grant) if grant.node() == shown.node() => Some(grant),
-            _ => None,
-        });
-        // Of equally good grants the last one is taken: `shown`.
-        let valid = others.chain([shown]).filter(|grant| self.counts(grant));
-        valid.max_by_key(worth).ok_or_else(|| {
-            let behind = shown.admins().chain([shown.node()]);
-            behind
-                .filter_map(|node| self.eviction(&node))
-                .next()
-                .expect("an eviction, because no grant is valid")
+        self.grants(shown).max_by_key(|grant| worth(grant)).ok_or_else(|| self.removal_behind(shown))
+    }
+
+    /// The grants of the subject of `shown` that no removal voids, whether they have ended or not. `shown` comes last, so
+    /// `max_by_key` prefers it to an equally good one.
+    pub fn grants<'a>(&'a self, shown: &'a Grant) -> impl Iterator<Item = &'a Grant> {
+        self.listed_grants(&shown.node()).chain([shown]).filter(|grant| self.counts(grant))
+    }
+
+    /// The grants of a node that are in the roll, also void ones.
+    fn listed_grants<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Grant> + use<'a> {
+        self.grants_of.get(node).into_iter().flatten().filter_map(|notice| match &**notice {
+            Notice::Grant(grant) => Some(grant),
+            Notice::Eviction(_) => None,
         })
+    }
+
+    /// Whether the rights of the subject of `shown` can change with time.
+    pub fn depends_on_time(&self, shown: &Grant) -> bool {
+        self.listed_grants(&shown.node()).chain([shown]).any(|grant| grant.until().is_some())
+    }
+
+    /// The nodes that have, or had, a grant to write in the roll. Their writes stay valid when that grant ends or is voided.
+    pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.grants_of
+            .keys()
+            .copied()
+            .filter(|node| self.listed_grants(node).any(|grant| grant.role().may_write()))
+    }
+
+    /// The removal that voids a grant that doesn't count.
+    fn removal_behind(&self, void: &Grant) -> &Eviction {
+        let eviction = || void.admins().chain([void.node()]).find_map(|node| self.eviction(&node));
+        self.leave(&void.node()).or_else(eviction).expect("a removal, because the grant doesn't count")
     }
 
     /// One eviction of each evicted node.
@@ -294,6 +341,15 @@ impl Roll {
     }
 }
 
+fn end(grant: &Grant) -> WallTime {
+    grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX))
+}
+
+/// Orders grants by role, then by end, then by the rank of their signer.
+fn worth(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
+    (grant.role(), end(grant), Reverse(grant.admins().count()))
+}
+
 /// A member whose inviter is evicted has a new grant, which must arrive first.
 fn grants_first<'a>(
     notices: impl Iterator<Item = &'a Arc<Notice>> + Clone,
@@ -303,11 +359,13 @@ fn grants_first<'a>(
 }
 
 #[cfg(test)]
+mod sequences;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::identity::Keypair;
     use crate::name::Name;
-    use crate::role::Role;
 
     const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 

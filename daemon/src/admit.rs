@@ -4,7 +4,9 @@ use crate::clock;
 use crate::lock;
 use crate::network::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::storage::{Offer, Redeemed, Shown, Storage};
-use chinwag_base::{Eviction, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime};
+use chinwag_base::{
+    Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
+};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
@@ -30,22 +32,14 @@ impl Door {
         *lock(&self.roll) = roll;
     }
 
-    /// The grant that counts for the node that shows this one.
-    ///
-    /// # Errors
-    /// Its eviction, or that of an admin behind the grant.
-    pub(crate) fn judge(&self, shown: &Grant) -> Result<Grant, Box<Eviction>> {
-        lock(&self.roll).grant(shown).cloned().map_err(|eviction| Box::new(eviction.clone()))
-    }
-
-    /// Whether the node that shows this grant belongs to the overlay.
+    /// Whether the node that shows this grant has neither left nor been evicted.
     pub(crate) fn admits(&self, shown: &Grant) -> bool {
         lock(&self.roll).admits(shown)
     }
 
     /// Whether a guest's time is over.
     pub(crate) fn has_ended(&self, shown: &Grant) -> bool {
-        self.judge(shown).is_ok_and(|grant| has_ended(&grant))
+        matches!(lock(&self.roll).rights(shown, self.now()), Err(Exclusion::Ended(_)))
     }
 
     /// A copy of the roll.
@@ -67,17 +61,13 @@ impl Door {
     }
 }
 
-fn has_ended(grant: &Grant) -> bool {
-    grant.until().is_some_and(|until| until < clock::wall())
-}
-
 impl Admission for Door {
     fn overlay(&self) -> OverlayId {
         self.grant.overlay()
     }
 
     fn grant(&self) -> Grant {
-        self.judge(&self.grant).unwrap_or_else(|_| self.grant.clone())
+        lock(&self.roll).rights(&self.grant, self.now()).unwrap_or(&self.grant).clone()
     }
 
     fn now(&self) -> WallTime {
@@ -85,17 +75,17 @@ impl Admission for Door {
     }
 
     fn eviction(&self, shown: &Grant) -> Option<Box<Eviction>> {
-        self.judge(shown).err()
+        lock(&self.roll).grant(shown).err().cloned().map(Box::new)
     }
 
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         let proof = match proof {
             Proof::Grant(grant) => {
                 let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
-                let admitted = admitted.and_then(|_| match self.judge(&grant) {
-                    Err(_) => Err(RefusalReason::Revoked),
-                    Ok(grant) if has_ended(&grant) => Err(RefusalReason::Expired),
-                    Ok(counting) => Ok(Admitted::Member(Box::new(grant.clone()), counting.role())),
+                let admitted = admitted.and_then(|_| match lock(&self.roll).rights(&grant, self.now()) {
+                    Ok(_) => Ok(Admitted::Member(Box::new(grant.clone()))),
+                    Err(Exclusion::Removed(_)) => Err(RefusalReason::Revoked),
+                    Err(Exclusion::Ended(_)) => Err(RefusalReason::Expired),
                 });
                 return std::future::ready(admitted).boxed();
             }

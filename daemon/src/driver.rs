@@ -19,7 +19,7 @@ use crate::records::{RecordStorage, RecordsStored};
 use crate::storage::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
 use chinwag_api::event::Level;
 use chinwag_base::limits::TASK_STUCK_MS;
-use chinwag_base::{Address, Core, Digest, Generation, Grant, Lane, Moment, NodeId, Notice, RequestId};
+use chinwag_base::{Address, Core, Digest, Generation, Lane, Moment, NodeId, Notice, RequestId};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::{Input as Membership, Lost, Route};
@@ -128,8 +128,6 @@ pub(crate) struct Turn {
     last_request: u64,
     /// Clients that wait for a reply of the node.
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
-    /// The grants that the connected peers have shown.
-    shown: BTreeMap<NodeId, Box<Grant>>,
     snapshots: VecDeque<oneshot::Sender<Result<(Snapshot, Live), String>>>,
     compactions: Vec<oneshot::Sender<Result<Compacted, String>>>,
     budgets: Budgets,
@@ -223,13 +221,6 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
         }
-    }
-
-    /// Closes the connections to nodes that are evicted. The membership closes those that it has a record of.
-    fn close_evicted(&self) {
-        let Some((network, _)) = &self.network else { return };
-        let evicted = self.turn.shown.iter().filter(|(_, grant)| !self.door.admits(grant));
-        evicted.for_each(|(peer, _)| network.close(*peer));
     }
 
     /// Publishes the stuck differences for the health check, and stores changed acknowledgements.
@@ -387,13 +378,10 @@ impl Driver {
                     }
                 }
             }
-            Happening::Connected { peer, path, grant, role } => {
+            Happening::Connected { peer, path, grant } => {
                 self.log_path("connection.opened", peer, path);
-                self.handle(now, Input::Connected { peer, role });
+                self.handle(now, Input::Connected { peer, grant });
                 self.take_path(now, peer, path);
-                self.turn.shown.insert(peer, grant);
-                // It was admitted before the lanes were open, and may be evicted since.
-                self.close_evicted();
             }
             Happening::Rerouted { peer, path } => {
                 self.log_path("connection.replaced", peer, path);
@@ -410,7 +398,6 @@ impl Driver {
             }
             Happening::Disconnected { peer, reason } => {
                 let path = lock(&self.gauges).connections.remove(&peer);
-                self.turn.shown.remove(&peer);
                 let row = Row::new(Level::Debug, "connection.closed")
                     .with("peer", self.observer.name(&peer))
                     .with("reason", reason.to_string());
@@ -637,7 +624,6 @@ impl Driver {
                 // The evicted node may have an invite.
                 let ends_invites = notices.iter().any(evicts);
                 self.door.follow(roll.clone());
-                self.close_evicted();
                 if ends_invites {
                     self.storage.end_invites();
                     // For whatever keeps an invite in a file.

@@ -24,7 +24,7 @@ use std::time::Duration;
 /// Measurements of a connected peer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peer {
-    /// The role that admission has verified.
+    /// Its role by the grant that admission has verified.
     pub(crate) role: Role,
     /// Time for a put, including the peer's disk.
     pub(crate) puts: RoundTrips,
@@ -55,6 +55,8 @@ pub struct Dht {
     /// Positions of the live members in the id space.
     pub(crate) placement: Placement,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
+    /// See [`Input::Writers`].
+    pub(crate) writers: BTreeSet<NodeId>,
     /// Connected peers without a round-trip time, measured or provided.
     unmeasured: BTreeSet<NodeId>,
     pub(crate) store: Store,
@@ -107,6 +109,7 @@ impl Dht {
             members: [(node, alone)].into(),
             placement: [node].into_iter().collect(),
             peers: BTreeMap::new(),
+            writers: BTreeSet::new(),
             unmeasured: BTreeSet::new(),
             store,
             commits,
@@ -138,6 +141,10 @@ impl Core for Dht {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
             Input::PeerUp { peer, role } => self.on_peer_up(peer, role),
+            Input::PeerRole { peer, role } => {
+                self.peers.get_mut(&peer).into_iter().for_each(|peer| peer.role = role)
+            }
+            Input::Writers(writers) => self.writers = writers,
             Input::PeerDown { peer } => self.on_peer_down(peer),
             Input::SendRefused { to } => self.on_send_refused(to),
             Input::Members { members } => self.on_members(members),

@@ -7,6 +7,7 @@ use crate::message::{Message, Refusal};
 use crate::record::{Record, RecordError, RecordKey};
 use crate::store::{Change, StoreLimits};
 use chinwag_base::{Key, Moment, NodeId, Role, WallTime};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,9 +77,19 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// The role in its grant. Used until membership reports the peer as a member.
+        /// Its role. Used until membership reports the peer as a member.
         role: Role,
     },
+    /// The role of a connected peer has changed.
+    PeerRole {
+        /// The peer.
+        peer: NodeId,
+        /// Its new role.
+        role: Role,
+    },
+    /// The nodes that may write, or once could, by a grant in the roll. If one of them is a reader now, its earlier writes are
+    /// still accepted from peers that may write.
+    Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed; open questions to it stay unanswered.
     PeerDown {
         /// The peer.

@@ -19,9 +19,13 @@ impl Dht {
     /// Whether what `author` has signed is accepted from `peer`. All decisions about an author's rights are made here.
     ///
     /// Most unknown authors are former members, whose values stay valid, or new ones, whose record hasn't arrived. Their values
-    /// are accepted from peers that may write themselves.
+    /// are accepted from peers that may write themselves, and so are those of a reader that once could write.
     fn may_write(&self, author: &NodeId, peer: &NodeId) -> bool {
-        self.role_of(author).or_else(|| self.role_of(peer)).is_some_and(Role::may_write)
+        match self.role_of(author) {
+            Some(role) if role.may_write() => true,
+            Some(_) if !self.writers.contains(author) => false,
+            _ => self.role_of(peer).is_some_and(Role::may_write),
+        }
     }
 
     /// A record from a peer, without what its authors may not write; `None` if nothing is left. A blob has no author.

@@ -68,6 +68,7 @@ fn is_over_for_good(cx: &Context, state: &State, life: ReplicaId, began: Moment)
         Some(member) => {
             member.generation > life.generation || member.stopped && member.generation == life.generation
         }
+        None if state.members().is_ended_guest(life.node) => false,
         None => cx.now().since(began) >= ACQUAINTED_AFTER,
     }
 }

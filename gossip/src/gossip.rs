@@ -126,6 +126,15 @@ impl Core for Gossip {
                     self.anti_entropy.connected(cx, state, peer);
                 }
             }
+            Input::PeerRole { peer, role } => {
+                state.peer_mut(peer).into_iter().for_each(|peer| peer.set_role(role));
+                self.anti_entropy.members_changed();
+            }
+            Input::Writers(writers) => {
+                state.members_mut().set_writers(writers);
+                self.anti_entropy.members_changed();
+            }
+            Input::EndedGuests(guests) => state.members_mut().set_ended_guests(guests),
             Input::PeerDown { peer } => {
                 if state.disconnect(peer) {
                     self.broadcast.disconnected(peer);

@@ -4,6 +4,7 @@ use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::QUICK_LIVES_MAX;
 use chinwag_base::{Generation, Key, Lane, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -28,9 +29,22 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// The role in its grant. Used until membership reports the peer as a member.
+        /// Its role. Used until membership reports the peer as a member.
         role: Role,
     },
+    /// The role of a connected peer has changed.
+    PeerRole {
+        /// The peer.
+        peer: NodeId,
+        /// Its new role.
+        role: Role,
+    },
+    /// The nodes that may write, or once could, by a grant in the roll. If one of them is a reader now, its earlier writes are
+    /// still accepted from peers that may write.
+    Writers(BTreeSet<NodeId>),
+    /// The former members whose guest grants have ended by this node's clock. That clock may be wrong, so their ephemeral values
+    /// are hidden and not deleted.
+    EndedGuests(BTreeSet<NodeId>),
     /// The last connection to a peer closed. Its clock no longer counts for waits, because it may return as another
     /// process with another disk.
     PeerDown {

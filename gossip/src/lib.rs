@@ -63,7 +63,7 @@
 //! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the signatures before
 //! a message arrives here. Every receiver checks the role of the *author*: writes of a reader are refused, whichever peer
 //! sends them, and are never requested. Roles are known for members only. Entries of other authors, which are mostly former
-//! members, are accepted from peers that may write themselves.
+//! members, are accepted from peers that may write themselves, and so are those of a reader that once could write.
 
 mod acknowledged;
 mod agreement;

@@ -2,7 +2,7 @@
 
 use crate::Member;
 use chinwag_base::{Moment, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Minimum time between two reports about the same writer's wrong clock.
@@ -17,6 +17,10 @@ pub(crate) struct Members {
     are_known: bool,
     /// Number of other live members.
     alive_others: usize,
+    /// See [`Input::Writers`](crate::Input::Writers).
+    writers: BTreeSet<NodeId>,
+    /// See [`Input::EndedGuests`](crate::Input::EndedGuests).
+    ended_guests: BTreeSet<NodeId>,
     /// When each writer's clock was last reported as wrong.
     clock_reported: BTreeMap<NodeId, Moment>,
 }
@@ -28,6 +32,8 @@ impl Members {
             all: BTreeMap::new(),
             are_known: true,
             alive_others: 0,
+            writers: BTreeSet::new(),
+            ended_guests: BTreeSet::new(),
             clock_reported: BTreeMap::new(),
         }
     }
@@ -94,6 +100,23 @@ impl Members {
 
     pub(crate) fn alive_others(&self) -> usize {
         self.alive_others
+    }
+
+    pub(crate) fn set_writers(&mut self, writers: BTreeSet<NodeId>) {
+        self.writers = writers;
+    }
+
+    /// Whether a node is known to have had a grant to write.
+    pub(crate) fn was_writer(&self, node: NodeId) -> bool {
+        self.writers.contains(&node)
+    }
+
+    pub(crate) fn set_ended_guests(&mut self, guests: BTreeSet<NodeId>) {
+        self.ended_guests = guests;
+    }
+
+    pub(crate) fn is_ended_guest(&self, node: NodeId) -> bool {
+        self.ended_guests.contains(&node)
     }
 
     /// Whether this node has the lowest id of the live members that may write.

@@ -15,7 +15,7 @@ const TELL_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// The role that admission has verified.
+    /// Its role by the grant that admission has verified.
     role: Role,
     /// A clock of what it holds durably: never more than it holds, often slightly less.
     known: Clock,
@@ -78,6 +78,10 @@ pub(crate) enum Comparison {
 impl Peer {
     pub(crate) fn new(role: Role) -> Self {
         Peer { role, ..Peer::default() }
+    }
+
+    pub(crate) fn set_role(&mut self, role: Role) {
+        self.role = role;
     }
 
     pub(crate) fn role(&self) -> Role {

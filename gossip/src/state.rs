@@ -140,9 +140,9 @@ impl State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acceptance {
     Accepted,
-    /// The author is unknown, and the peer may not write. Another peer can deliver the entries.
+    /// The author is unknown or a former writer, and the peer may not write. Another peer can deliver the entries.
     NotFromThisPeer,
-    /// The author is a reader.
+    /// The author is a reader, and never could write.
     ByReader,
 }
 
@@ -176,13 +176,14 @@ impl State {
     /// Whether an author's entries are accepted from this peer. All decisions about an author's rights are made here.
     ///
     /// Most unknown authors are former members, whose entries stay valid, or new ones, whose record hasn't arrived. Their
-    /// entries are accepted from peers that may write themselves. So a reader can't write under an invented key.
+    /// entries are accepted from peers that may write themselves. So a reader can't write under an invented key. The same
+    /// holds for a reader that once could write.
     pub(crate) fn accepts(&self, author: NodeId, peer: NodeId) -> Acceptance {
         match self.role_of(author) {
-            Some(Role::Reader) => Acceptance::ByReader,
-            Some(_) => Acceptance::Accepted,
-            None if self.role_of(peer).is_some_and(Role::may_write) => Acceptance::Accepted,
-            None => Acceptance::NotFromThisPeer,
+            Some(role) if role.may_write() => Acceptance::Accepted,
+            Some(_) if !self.members.was_writer(author) => Acceptance::ByReader,
+            _ if self.role_of(peer).is_some_and(Role::may_write) => Acceptance::Accepted,
+            _ => Acceptance::NotFromThisPeer,
         }
     }
 

@@ -11,7 +11,7 @@ use crate::persistence::StoredMember;
 use crate::port::Output;
 use crate::record::Record;
 use chinwag_base::limits::NOTICES_PER_FRAME_MAX;
-use chinwag_base::{Digest, Eviction, Grant, Lane, Moment, NodeId, Notice, Roll, WallTime};
+use chinwag_base::{Digest, Eviction, Exclusion, Grant, Lane, Moment, NodeId, Notice, Role, Roll, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,19 +54,18 @@ impl Enrolment {
         self.digest
     }
 
-    /// The grant that counts for this node; the one that was issued if it is evicted.
+    /// The grant that this node shows: the one that gives its rights, or the issued one if it is no member.
     pub(crate) fn own_grant(&self) -> &Grant {
-        self.roll.grant(&self.issued).unwrap_or(&self.issued)
+        self.rights(&self.issued).unwrap_or(&self.issued)
+    }
+
+    fn rights<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, Exclusion<'a>> {
+        self.roll.rights(shown, self.wall)
     }
 
     /// Whether the subject of a grant belongs to the overlay now.
     pub(crate) fn admits(&self, shown: &Grant) -> bool {
-        match shown.until() {
-            None => self.roll.admits(shown),
-            Some(_) => {
-                self.roll.grant(shown).is_ok_and(|grant| grant.until().is_none_or(|end| end > self.wall))
-            }
-        }
+        self.rights(shown).is_ok()
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {
@@ -89,6 +88,18 @@ impl Membership {
     /// Whether the subject of a record still belongs to the overlay: it is neither removed, nor a guest whose time is over.
     pub fn admits(&self, record: &Record) -> bool {
         self.enrolment.admits(record.grant())
+    }
+
+    /// The present role of the node that has shown this verified grant; `None` if it is no member.
+    pub fn role(&self, shown: &Grant) -> Option<Role> {
+        self.enrolment.rights(shown).ok().map(Grant::role)
+    }
+
+    /// The former members that are out only because this node's clock says that their grants have ended.
+    pub fn ended_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let has_ended =
+            |record: &&Arc<Record>| matches!(self.enrolment.rights(record.grant()), Err(Exclusion::Ended(_)));
+        self.view.former().filter(has_ended).map(|record| record.id())
     }
 
     /// The evictions, and the grants that count beside those that members show.
@@ -149,41 +160,66 @@ impl Membership {
         }
     }
 
-    /// Takes the grant that counts for this node, and puts out the members that have none any more.
+    /// Applies a changed roll to this node and to all members.
     fn follow_roll(&mut self, now: Moment, was_removed: bool) {
         if !was_removed && self.eviction().is_some() {
-            self.event(self.removal_event(self.record()));
+            self.report_removal(&self.record().clone());
         }
-        if *self.enrolment.own_grant() != self.me.identity().grant {
-            self.change_grant(now, self.enrolment.own_grant().clone());
-        }
-        self.apply_grants(now, |_| true);
+        self.apply_grants(now, |_, _| true, true);
     }
 
     /// Takes the wall clock, by which guests are members or not.
     pub(crate) fn on_wall(&mut self, now: Moment, wall: WallTime) {
-        self.enrolment.wall = wall;
-        self.apply_grants(now, |record| record.grant().until().is_some());
+        // The first reading removes the guests that ended before this process started, which is no news.
+        let is_news = std::mem::replace(&mut self.enrolment.wall, wall) != WallTime::default();
+        self.apply_grants(now, Roll::depends_on_time, is_news);
     }
 
-    /// Of the nodes that `is_affected` selects, removes the members that no grant admits, and restores the former ones that a grant
-    /// admits again: a guest may be prolonged, a clock set right, and an eviction voided.
-    fn apply_grants(&mut self, now: Moment, is_affected: impl Fn(&Record) -> bool) {
-        let is_affected = |record: &&Arc<Record>| record.id() != self.me.id() && is_affected(record);
-        let members = self.view.records().filter(is_affected);
-        let removed: Vec<Arc<Record>> = members.filter(|record| !self.admits(record)).cloned().collect();
+    /// Of the nodes whose grant `is_affected` selects, removes the members that no grant admits, updates the role of the others, and
+    /// restores the former ones that a grant admits again: a guest may be prolonged, a clock set right, and an eviction voided.
+    /// `is_news`: whether these changes are reported as events.
+    fn apply_grants(&mut self, now: Moment, is_affected: impl Fn(&Roll, &Grant) -> bool, is_news: bool) {
+        let me = self.me.id();
+        if is_affected(self.roll(), &self.enrolment.issued) {
+            self.update_role(me, is_news);
+            if *self.enrolment.own_grant() != self.me.identity().grant {
+                self.change_grant(now, self.enrolment.own_grant().clone());
+            }
+        }
+        let is_affected =
+            |record: &&Arc<Record>| record.id() != me && is_affected(self.roll(), record.grant());
+        let members = self.view.records().filter(is_affected).cloned();
+        let (admitted, removed): (Vec<_>, Vec<_>) = members.partition(|record| self.admits(record));
         let former = self.view.former().filter(is_affected);
         let restored: Vec<Arc<Record>> = former.filter(|record| self.admits(record)).cloned().collect();
-        removed.into_iter().for_each(|record| self.remove_member(record));
+        admitted.into_iter().for_each(|record| self.update_role(record.id(), is_news));
+        for record in removed {
+            if is_news {
+                self.report_removal(&record);
+            }
+            self.remove_member(record);
+        }
         for record in restored {
             self.restore(now, StoredMember { record, offline_for: Duration::ZERO });
+        }
+    }
+
+    /// Derives a member's role again, after its record, the roll or the wall clock has changed. `is_news`: whether a change is
+    /// reported as an event.
+    pub(crate) fn update_role(&mut self, id: NodeId, is_news: bool) {
+        let Some(record) = self.view.get(&id).map(|entry| entry.record.clone()) else { return };
+        let role = self.role(if id == self.me.id() { &self.enrolment.issued } else { record.grant() });
+        // Only this node stays in the view without rights. As a reader it refuses its own clients' writes.
+        if self.view.set_role(&id, role.unwrap_or(Role::Reader))
+            && let Some(role) = role.filter(|_| is_news)
+        {
+            self.event(Event::Granted { id, name: record.statement().name.clone(), role });
         }
     }
 
     /// Takes a member out of the view, and closes its connections.
     fn remove_member(&mut self, record: Arc<Record>) {
         let id = record.id();
-        self.event(self.removal_event(&record));
         self.view.remove(record);
         self.detector.close_investigation(&mut self.agenda, &id);
         self.detector.forget(&id, self.mesh.is_connected(&id));
@@ -193,13 +229,22 @@ impl Membership {
         }
     }
 
-    /// The event for a node that no grant admits.
-    fn removal_event(&self, record: &Record) -> Event {
+    /// Reports why no grant admits a node.
+    fn report_removal(&mut self, record: &Record) {
         let (id, name) = (record.id(), record.statement().name.clone());
-        match self.enrolment.roll.grant(record.grant()) {
-            Err(removal) if removal.is_leave() => Event::Left { id, name },
-            Err(eviction) => Event::Evicted { id, name, by: eviction.signer() },
-            Ok(_) => Event::Expired { id, name },
-        }
+        let event = match self.enrolment.rights(record.grant()) {
+            Ok(_) => return,
+            Err(Exclusion::Ended(_)) => Event::Expired { id, name },
+            Err(Exclusion::Removed(removal)) if removal.is_leave() => Event::Left { id, name },
+            // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it can't know
+            // whether they are out.
+            Err(Exclusion::Removed(_))
+                if id != self.me.id() && self.eviction().is_some() && self.roll().eviction(&id).is_none() =>
+            {
+                return;
+            }
+            Err(Exclusion::Removed(eviction)) => Event::Evicted { id, name, by: eviction.signer() },
+        };
+        self.event(event);
     }
 }

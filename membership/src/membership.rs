@@ -327,7 +327,7 @@ impl Membership {
             addresses: statement.addresses.clone(),
             rto: self.detector.rto(&self.config, id),
             tags: statement.tags.clone(),
-            role: entry.record.grant().role(),
+            role: entry.role,
             suspected_by,
             down_in: self.detector.down_in(&cx, id),
             stall_mean: cx.stall_mean_of(id),

@@ -107,7 +107,9 @@ impl Membership {
         }
         match self.check_record(record) {
             Ok(record) => {
+                let is_known = self.view.get(&id).is_some();
                 self.view.put_offline(record, Duration::ZERO, now);
+                self.update_role(id, is_known);
                 self.news.forget(&id);
                 self.exchange.satisfied(&id);
                 self.plan_redial(now, id);
@@ -127,6 +129,7 @@ impl Membership {
         match self.check_record(record.clone()) {
             Ok(record) => {
                 self.view.put_offline(record, offline_for, now);
+                self.update_role(id, false);
                 self.dialer.plan_now(now, id);
             }
             Err(RecordError::Evicted) => self.view.remove(record),
@@ -154,14 +157,13 @@ impl Membership {
         let tags = &record.statement().tags;
         let is_tagged = known.is_some_and(|entry| entry.record.statement().tags != *tags)
             || known.is_none() && !tags.is_empty();
-        let role = record.grant().role();
-        let has_other_role = known.is_some_and(|entry| entry.record.grant().role() != role);
         let addresses = &record.statement().addresses;
         let has_moved =
             known.is_some_and(|entry| has_new_public(&entry.record.statement().addresses, addresses));
         let is_new = known.is_none();
         let had_namesake = self.view.namesake(&id).is_some() && known.is_some();
         let namesake = self.view.put(record.clone(), None, now);
+        self.update_role(id, !is_new);
         self.news.mark(id);
         self.exchange.satisfied(&id);
         self.detector.close_investigation(&mut self.agenda, &id);
@@ -185,9 +187,6 @@ impl Membership {
         }
         if has_moved {
             self.follow_move(now, id);
-        }
-        if has_other_role {
-            self.event(Event::Granted { id, name: name.clone(), role });
         }
         if is_tagged {
             self.event(Event::Tagged { id, name: name.clone(), tags });

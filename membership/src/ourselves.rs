@@ -101,7 +101,9 @@ impl Membership {
     /// Signs our record at the current incarnation and puts it into the view.
     pub(crate) fn sign_own_record(&mut self, now: Moment) {
         let record = self.me.sign(now, &self.config);
+        let is_known = self.view.get(&self.me.id()).is_some();
         self.view.put(Arc::new(record), None, now);
+        self.update_role(self.me.id(), is_known);
         self.news.mark(self.me.id());
     }
 
@@ -170,14 +172,9 @@ impl Membership {
 
     /// Takes another grant, for example an admin's.
     pub(crate) fn change_grant(&mut self, now: Moment, grant: Grant) {
-        let has_other_role = grant.role() != self.me.identity.grant.role();
-        let (id, name, role) = (self.me.id(), self.me.identity.name.clone(), grant.role());
         self.me.identity.grant = grant;
         if !self.me.has_stopped() {
             self.sign_anew(now);
-        }
-        if has_other_role {
-            self.event(Event::Granted { id, name, role });
         }
     }
 

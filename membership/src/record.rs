@@ -54,7 +54,8 @@ pub struct Statement {
 
 impl Statement {
     /// The bytes to sign: every field with its length, so that no two statements have the same bytes.
-    fn to_signed_bytes(&self) -> Vec<u8> {
+    /// They include the record's grant, or a relay could replace it by an older one of the subject.
+    fn to_signed_bytes(&self, grant: &Grant) -> Vec<u8> {
         let mut bytes = b"chinwag member 1\0".to_vec();
         bytes.extend_from_slice(self.overlay.as_bytes());
         bytes.extend_from_slice(self.id.as_bytes());
@@ -81,6 +82,7 @@ impl Statement {
         bytes.extend_from_slice(&self.stall_mean_ms.to_be_bytes());
         bytes.extend_from_slice(&self.protocols.0.to_be_bytes());
         bytes.extend_from_slice(&self.protocols.1.to_be_bytes());
+        bytes.extend(chinwag_base::codec::encode(grant));
         bytes
     }
 }
@@ -154,7 +156,7 @@ impl Record {
 
     /// Signs any statement with any key, for tools and tests. Peers accept only the subject's own signature.
     pub fn sign_statement(keypair: &Keypair, grant: Grant, statement: Statement) -> Self {
-        let signature = keypair.sign(&statement.to_signed_bytes());
+        let signature = keypair.sign(&statement.to_signed_bytes(&grant));
         Record { statement, signature, grant }
     }
 
@@ -190,7 +192,7 @@ impl Record {
         if known != Some(&self.grant) {
             self.grant.verify(overlay, s.id)?;
         }
-        if !s.id.verify(&s.to_signed_bytes(), &self.signature) {
+        if !s.id.verify(&s.to_signed_bytes(&self.grant), &self.signature) {
             return Err(RecordError::Forged);
         }
         Ok(())
@@ -206,7 +208,7 @@ impl Record {
         &self.statement
     }
 
-    /// The grant that admits the member.
+    /// The grant that the member shows. It may have ended or be void: the roll decides the member's role.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }

@@ -7,7 +7,7 @@ use crate::record::Record;
 use crate::rings::Rings;
 use crate::version::{State, Version};
 use chinwag_base::limits::{FORMER_MEMBERS_MAX, MEMBERS_MAX};
-use chinwag_base::{Digest, Moment, Name, NodeId};
+use chinwag_base::{Digest, Moment, Name, NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ pub(crate) enum Unverified {
 pub(crate) struct Entry {
     /// Its newest record.
     pub(crate) record: Arc<Record>,
+    /// Its role, by the roll and the wall clock.
+    pub(crate) role: Role,
     /// Our belief, which is gossiped.
     pub(crate) version: Version,
     /// Our belief that is not gossiped.
@@ -172,7 +174,7 @@ impl View {
         self.entries.get(id).map(|entry| entry.version)
     }
 
-    /// Stores a verified, newer record. Returns another live member with the same name.
+    /// Stores a verified, newer record. Returns another live member with the same name. The caller sets the role afterwards.
     pub(crate) fn put(
         &mut self,
         record: Arc<Record>,
@@ -182,7 +184,9 @@ impl View {
         let (id, version, item) = (record.id(), record.version(), item(&record));
         self.former.remove(&id);
         let offline_before = Duration::ZERO;
-        let entry = Entry { record, version, unverified, since: now, offline_before, accuser: None, item };
+        let role = self.entries.get(&id).map_or(Role::Reader, |known| known.role);
+        let entry =
+            Entry { record, role, version, unverified, since: now, offline_before, accuser: None, item };
         self.alter(&id, |entries| entries.insert(id, entry));
         self.namesake(&id)
     }
@@ -195,6 +199,14 @@ impl View {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.offline_before = offline_for;
         }
+    }
+
+    /// Sets a member's role. Returns whether it changed.
+    pub(crate) fn set_role(&mut self, id: &NodeId, role: Role) -> bool {
+        let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.role != role) else { return false };
+        entry.role = role;
+        self.changed.insert(*id);
+        true
     }
 
     /// Applies a claim about the known incarnation.

@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use chinwag_base::{Address, Lane, Moment, NodeId, Notice, RequestId, Role, WallTime};
+use chinwag_base::{Address, Grant, Lane, Moment, NodeId, Notice, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{Lost, StoredMembers};
@@ -64,8 +64,8 @@ pub enum Input {
     Connected {
         /// The peer.
         peer: NodeId,
-        /// The role in its grant, verified by admission.
-        role: Role,
+        /// The grant that it has shown, verified by admission. The node derives its role from it for as long as it is connected.
+        grant: Box<Grant>,
     },
     /// The last connection to a peer closed.
     Disconnected {

@@ -12,6 +12,7 @@
 //!                   └──► gossip ──► a sign of life ──► membership
 //! ```
 
+mod admitted;
 mod event;
 mod io;
 pub mod lanes;

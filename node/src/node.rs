@@ -1,5 +1,6 @@
 //! The composition: passes inputs to the cores, and information between them.
 
+use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameFault};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
@@ -10,7 +11,7 @@ use chinwag_crdt::{Dot, Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{Gossip, Message};
 use chinwag_membership::{Member, Membership, State};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One overlay node.
 pub struct Node {
@@ -18,6 +19,7 @@ pub struct Node {
     gossip: Gossip,
     dht: Dht,
     outputs: VecDeque<Output>,
+    admitted: AdmittedPeers,
     /// Reads that wait until a write is visible.
     awaits: BTreeMap<RequestId, Await>,
     /// The digest of the replica's clock when they were last compared with it.
@@ -75,6 +77,7 @@ impl Node {
             dht: Dht::new(config.dht, replica, signer, recovered.records, seed.rotate_left(32), now)
                 .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
+            admitted: AdmittedPeers::default(),
             awaits: BTreeMap::new(),
             clock: Digest::default(),
             hope_until,
@@ -143,28 +146,22 @@ impl Core for Node {
                 }
             }
             Input::Frame { from, lane, bytes } => self.frame(now, from, lane, &bytes),
-            Input::Connected { peer, role } => {
+            Input::Connected { peer, grant } => {
                 self.bad_frames.remove(&peer);
+                let role = self.membership.role(&grant);
+                self.admitted.insert(peer, grant, role);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
-                if let Some(waiting) = &mut self.waiting {
-                    waiting.insert(peer, WaitingPeer { role, compare: None });
-                } else {
-                    self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
+                match role {
+                    Some(role) => self.peer_up(now, peer, role),
+                    // It was removed between its admission and now.
+                    None => self.outputs.push_back(Output::Close { peer }),
                 }
-                // It may stem from an earlier connection.
-                if let Some(rtt) = self.membership.round_trip(&peer) {
-                    self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
-                }
-                self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
             }
             Input::Disconnected { peer, reason } => {
                 self.bad_frames.remove(&peer);
+                self.admitted.remove(&peer);
                 self.membership.handle(now, chinwag_membership::Input::Disconnected { peer, reason });
-                if let Some(waiting) = &mut self.waiting {
-                    waiting.remove(&peer);
-                }
-                self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
-                self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
+                self.peer_down(now, peer);
             }
             Input::SendRefused { to, lane: Lane::Bulk, slot: DHT_SLOT } => {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
@@ -174,6 +171,7 @@ impl Core for Node {
             }
             Input::Wall(wall) => {
                 self.membership.handle(now, chinwag_membership::Input::Wall(wall));
+                self.review_peers(now);
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
             }
@@ -284,6 +282,43 @@ impl Node {
         is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
     }
 
+    fn peer_up(&mut self, now: Moment, peer: NodeId, role: Role) {
+        if let Some(waiting) = &mut self.waiting {
+            waiting.insert(peer, WaitingPeer { role, compare: None });
+        } else {
+            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
+        }
+        // It may stem from an earlier connection.
+        if let Some(rtt) = self.membership.round_trip(&peer) {
+            self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
+        }
+        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
+    }
+
+    fn peer_down(&mut self, now: Moment, peer: NodeId) {
+        if let Some(waiting) = &mut self.waiting {
+            waiting.remove(&peer);
+        }
+        self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
+        self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
+    }
+
+    /// Applies a change of the roll or of the wall clock to the open connections.
+    fn review_peers(&mut self, now: Moment) {
+        for (peer, role) in self.admitted.review(|grant| self.membership.role(grant)) {
+            let Some(role) = role else {
+                self.peer_down(now, peer);
+                self.outputs.push_back(Output::Close { peer });
+                continue;
+            };
+            if let Some(waiting) = self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&peer)) {
+                waiting.role = role;
+            }
+            self.gossip.handle(now, chinwag_gossip::Input::PeerRole { peer, role });
+            self.dht.handle(now, chinwag_dht::Input::PeerRole { peer, role });
+        }
+    }
+
     fn frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
         let frame = wire::decode(lane, bytes).map_err(FrameFault::from);
         let checked = frame.and_then(|frame| match &frame {
@@ -295,6 +330,7 @@ impl Node {
             Ok(Frame::Membership(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::Message { from, message });
             }
+            Ok(Frame::Gossip(_) | Frame::Dht(_)) if self.admitted.is_excluded(&from) => {}
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::Heard { peer: from });
                 match self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
@@ -365,7 +401,13 @@ impl Node {
             let mut quiet = true;
             while let Some(output) = self.membership.poll_output() {
                 quiet = false;
+                let is_new_roll = matches!(output, chinwag_membership::Output::Enrol(_));
                 self.membership_output(output);
+                if is_new_roll {
+                    self.pass_writers(now);
+                    self.pass_ended_guests(now);
+                    self.review_peers(now);
+                }
             }
             self.pass_changed_members(now);
             if self.knows_all_members != self.membership.knows_all_members() {
@@ -451,6 +493,8 @@ impl Node {
         self.gossip.handle(now, chinwag_gossip::Input::Members { members });
         self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
         self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
+        self.pass_writers(now);
+        self.pass_ended_guests(now);
     }
 
     /// Passes changed members to gossip and DHT: in a large overlay, few of many.
@@ -459,6 +503,7 @@ impl Node {
         if changed.is_empty() {
             return;
         }
+        self.pass_ended_guests(now);
         let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for id in changed {
             match self.membership.member(now, &id).map(|member| self.tell_of(member)) {
@@ -476,6 +521,17 @@ impl Node {
         if !round_trips.is_empty() {
             self.dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
         }
+    }
+
+    fn pass_writers(&mut self, now: Moment) {
+        let writers: BTreeSet<NodeId> = self.membership.roll().writers().collect();
+        self.gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
+        self.dht.handle(now, chinwag_dht::Input::Writers(writers));
+    }
+
+    /// Gossip must know that a guest has ended before it learns that the guest is gone.
+    fn pass_ended_guests(&mut self, now: Moment) {
+        self.gossip.handle(now, chinwag_gossip::Input::EndedGuests(self.membership.ended_guests().collect()));
     }
 
     /// A member as gossip and DHT need it.

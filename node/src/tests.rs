@@ -23,17 +23,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod leave;
+mod misbehaviour;
 mod records;
 mod recovery;
+mod rights;
 
 const LATENCY: Duration = Duration::from_millis(5);
+/// The wall clock of a node that starts.
+const WALL: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
+
+fn keypair(n: u8) -> Keypair {
+    Keypair::from_secret([n; 32])
+}
 
 /// Nodes connected by lossless links, for scenarios about the composition only.
 struct World {
     hosts: Hosts<Node, (NodeId, Lane, Vec<u8>)>,
     root: Keypair,
     links: BTreeSet<(NodeId, NodeId)>,
-    roles: BTreeMap<NodeId, Role>,
+    /// The grant that each node shows at admission.
+    grants: BTreeMap<NodeId, Grant>,
     replies: BTreeMap<(NodeId, RequestId), Reply>,
     events: Vec<(NodeId, Event)>,
     closed: Vec<(NodeId, NodeId)>,
@@ -47,7 +56,7 @@ impl World {
             hosts: Hosts::new(1, 0..0),
             root: Keypair::from_secret([99; 32]),
             links: BTreeSet::new(),
-            roles: BTreeMap::new(),
+            grants: BTreeMap::new(),
             replies: BTreeMap::new(),
             events: Vec::new(),
             closed: Vec::new(),
@@ -69,10 +78,19 @@ impl World {
         role: Role,
         node: impl FnOnce(Config, Identity, Moment) -> Node,
     ) -> NodeId {
-        let keypair = Keypair::from_secret([n; 32]);
+        self.join_by(n, Grant::by_root(&self.root, keypair(n).id(), role), node)
+    }
+
+    fn join_by(
+        &mut self,
+        n: u8,
+        grant: Grant,
+        node: impl FnOnce(Config, Identity, Moment) -> Node,
+    ) -> NodeId {
+        let keypair = keypair(n);
         let id = keypair.id();
         let overlay = OverlayId::of_root(&self.root.id());
-        let grant = Grant::by_root(&self.root, id, role);
+        self.grants.insert(id, grant.clone());
         let me = Identity {
             keypair,
             grant,
@@ -87,10 +105,9 @@ impl World {
             dht: chinwag_dht::Config::default(),
             verifier: Verifier::default(),
         };
-        self.roles.insert(id, role);
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
         self.start(host, node(config, me, self.now()));
-        self.give(id, Input::Wall(WallTime::from_unix_ms(1_800_000_000_000)));
+        self.give(id, Input::Wall(WALL));
         id
     }
 
@@ -108,9 +125,14 @@ impl World {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         if self.links.insert((a, b)) && self.links.insert((b, a)) {
-            self.give(a, Input::Connected { peer: b, role: self.roles[&b] });
-            self.give(b, Input::Connected { peer: a, role: self.roles[&a] });
+            self.give(a, Input::Connected { peer: b, grant: Box::new(self.grants[&b].clone()) });
+            self.give(b, Input::Connected { peer: a, grant: Box::new(self.grants[&a].clone()) });
         }
+    }
+
+    /// Connects a peer that has no core, and never sends its member record: the test makes up its frames.
+    fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
+        self.give(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
     }
 
     fn disconnect(&mut self, a: NodeId, b: NodeId) {
@@ -200,7 +222,7 @@ impl chinwag_world::World for World {
             }
             Output::Persist { batch, rows, .. } => {
                 if self.cuts_transfers && rows.contains(&Row::Covered) {
-                    let peers: Vec<NodeId> = self.roles.keys().copied().filter(|peer| *peer != id).collect();
+                    let peers: Vec<NodeId> = self.grants.keys().copied().filter(|peer| *peer != id).collect();
                     peers.into_iter().for_each(|peer| self.disconnect(id, peer));
                 }
                 self.give(id, Gossip::Persisted { batch });
@@ -284,7 +306,7 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
     let silent = |n: u8| Keypair::from_secret([n; 32]).id();
     let (reader, member, former) = (silent(7), silent(8), silent(9));
     for (peer, role) in [(reader, Role::Reader), (member, Role::Member)] {
-        world.give(a, Input::Connected { peer, role });
+        world.admit(a, peer, role);
     }
     assert!(!world.takes(a, reader, entry_by(reader)), "its first frame");
     world.run(Duration::from_secs(60));
@@ -301,7 +323,7 @@ fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
     let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
     let member = Keypair::from_secret([3; 32]).id();
     world.connect(a, b);
-    world.give(a, Input::Connected { peer: member, role: Role::Member });
+    world.admit(a, member, Role::Member);
     world.run(Duration::from_secs(1));
     let unknown = entry_by(Keypair::from_secret([9; 32]).id());
     let holds = |world: &World| world.node(a).gossip().replica().clock().covers(unknown.dot);

@@ -8,7 +8,7 @@ use std::fs;
 use std::time::Duration;
 
 fn of(member: &str) -> EvictRequest {
-    EvictRequest { member: member.into(), root: None, renew: None, dry_run: false }
+    EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
 }
 
 #[tokio::test]
@@ -244,4 +244,31 @@ async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
     assert_eq!(written.unwrap_err().kind, Kind::NotMember);
     assert_eq!(beta.members().await.unwrap_err().kind, Kind::NotMember);
     beta.stop().await;
+}
+
+#[tokio::test]
+async fn members_that_a_thief_has_evicted_are_readmitted_with_their_roles() {
+    let ground = Ground::new();
+    let code = ground.type_in("init home --data alpha --json").await.exits(0).json()["root"].clone();
+    let mut alpha = ground.start("alpha").await;
+    let beta = ground.start_with("beta", &[], &["--join", &alpha.invite().await]).await;
+    let invite = ground.type_in("-n alpha invite --role reader --json").await.exits(0).json();
+    let gamma = ground.start_with("gamma", &[], &["--join", invite["token"].as_str().unwrap()]).await;
+    agree(&[&alpha, &beta, &gamma]).await;
+    let readmit = vec![gamma.status().await.id];
+    alpha.client.evict(&of("gamma")).await.unwrap();
+    alpha.client.evict(&of("beta")).await.unwrap();
+    eventually("beta knows it", async || {
+        let read = beta.get("k").await;
+        so(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
+    })
+    .await;
+    alpha.kill_9();
+
+    let root = code.as_str().map(str::to_owned);
+    beta.client.evict(&EvictRequest { root, readmit, ..of("alpha") }).await.unwrap();
+    agree(&[&beta, &gamma]).await;
+    beta.write_everywhere(vec![set("k", "v")]).await;
+    assert_eq!(gamma.get("k").await, Ok(register("v")));
+    assert_eq!(gamma.write(vec![set("k", "w")]).await.unwrap_err().kind, Kind::ReadOnly);
 }

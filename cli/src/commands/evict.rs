@@ -2,7 +2,7 @@ mod offline;
 
 use super::{Context, root};
 use crate::{End, complete, text};
-use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind};
+use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -46,7 +46,7 @@ impl EvictArgs {
         };
         let root = if self.root { Some(root::read_code(context)?) } else { None };
         let client = context.client()?;
-        let mut request = EvictRequest { member, root, renew: None, dry_run: true };
+        let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
         if self.dry_run || !self.yes || !self.drop.is_empty() {
             let mut plan = client.evict(&request).await?;
             if let Some(other) =
@@ -56,6 +56,8 @@ impl EvictArgs {
                     format!("{} has signed nothing about {}", printable(&plan.name), printable(other));
                 return Err(Failure::new(Kind::BadRequest, message).into());
             }
+            let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
+            request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
             plan.renewed.retain(|one| !self.drop.contains(&one.name));
             // No more than what was shown: a thief may sign something meanwhile.
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());

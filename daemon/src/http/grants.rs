@@ -12,11 +12,12 @@ use crate::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{
-    Eviction, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError, WallTime,
+    Eviction, Exclusion, Grant, GrantError, Name, NodeId, Notice, OverlayId, Role, Roll, RootCode,
+    RootCodeError, WallTime,
 };
 use chinwag_membership::Input;
 use chinwag_node::Node;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -73,7 +74,7 @@ pub(super) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
     };
     let mut rows: Vec<GrantRow> = Vec::new();
     for (member, shown) in &members {
-        let Ok(grant) = roll.grant(shown) else { continue };
+        let Some(grant) = current(&roll, shown, clock::wall()) else { continue };
         rows.push(row(member.to_string(), grant, name(grant.signer(), grant.is_by_root())));
     }
     rows.sort_by(|a, b| {
@@ -96,6 +97,20 @@ pub(super) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
     Ok(Reply(Grants { grants: rows }))
 }
 
+/// The grant that gives a node its rights; of a guest whose time is over, the one that ended last. `None` if it is removed.
+fn current<'a>(roll: &'a Roll, shown: &'a Grant, now: WallTime) -> Option<&'a Grant> {
+    match roll.rights(shown, now) {
+        Ok(grant) | Err(Exclusion::Ended(grant)) => Some(grant),
+        Err(Exclusion::Removed(_)) => None,
+    }
+}
+
+/// Whether `grant` allows everything that `other` allows, for at least as long.
+fn includes(grant: &Grant, other: &Grant) -> bool {
+    grant.role() >= other.role()
+        && grant.until().is_none_or(|end| other.until().is_some_and(|other| other <= end))
+}
+
 fn row(name: String, grant: &Grant, by: String) -> GrantRow {
     GrantRow {
         name,
@@ -115,17 +130,22 @@ pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
     let Named { name, id } = find(&engine, request.member.clone(), "grant").await?;
     let (members, mut roll, now) = (shown(&engine).await?, engine.door.roll(), clock::wall());
     let shown = members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == id);
-    let Some((shown, before)) = shown.and_then(|shown| Some((shown, roll.grant(shown).ok()?.clone()))) else {
+    let Some((shown, before)) = shown.and_then(|shown| Some((shown, current(&roll, shown, now)?.clone())))
+    else {
         return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
             .hint("invite it again: chinwag invite")
             .into());
     };
     let (role, until) = changed_terms(&name, &before, &request, now)?;
     let grant = engine.door.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
-    let notices = vec![Arc::new(Notice::Grant(grant.clone()))];
+    let mut notices = vec![Arc::new(Notice::Grant(grant.clone()))];
+    // The member will show the new grant. The others still need the old one if it lasts longer, or was one to write.
+    if !includes(&grant, shown) {
+        notices.insert(0, Arc::new(Notice::Grant(shown.clone())));
+    }
     roll.merge(overlay.overlay(), notices.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    if roll.grant(shown) != Ok(&grant) {
+    if roll.rights(shown, now) != Ok(&grant) {
         return Err(Failure::new(Kind::Refused, format!("{name} has this grant or a better one already"))
             .because("a grant never takes rights away")
             .hint(format!("to take them away: chinwag evict {name}, and then chinwag invite"))
@@ -185,7 +205,7 @@ fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
 }
 
 pub(super) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted> {
-    let EvictRequest { member, root, renew, dry_run } = parse(&body)?;
+    let EvictRequest { member, root, renew, readmit, dry_run } = parse(&body)?;
     let engine = daemon.running().await?;
     let overlay = papers(&engine)?;
     let Named { name, id } = find(&engine, member, "evict").await?;
@@ -198,7 +218,8 @@ pub(super) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
     }
     let members = shown(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
-    let (notices, renewed) = signed(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed)?;
+    let (notices, renewed) =
+        signed(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
     let began = Instant::now();
     if !dry_run {
         engine.send(Command::Input(Input::Notices(notices).into()))?;
@@ -243,7 +264,7 @@ fn parse_root(code: &str, overlay: &Papers) -> Result<RootCode, Failure> {
 }
 
 /// The eviction, and anew what it voids: the grants and evictions that the evicted admin has signed, as far as they are to be renewed.
-/// A thief may have appointed admins, so all come back as members at most.
+/// A thief may have appointed admins, so all come back as members at most. The nodes in `readmit`, which it has evicted, are members again.
 fn signed(
     engine: &Engine,
     overlay: &Papers,
@@ -251,6 +272,7 @@ fn signed(
     (id, name): (NodeId, &str),
     root: Option<&RootCode>,
     is_renewed: impl Fn(&NodeId) -> bool,
+    readmit: &[NodeId],
 ) -> Result<(Vec<Arc<Notice>>, Vec<Renewed>), Failure> {
     let (now, me) = (clock::wall(), &engine.keypair);
     let own = engine.door.grant();
@@ -296,18 +318,34 @@ fn signed(
         }
         (None, _) => own,
     };
+    let grant = |node, role, until| {
+        let grant = Grant::by_admin(me, &own, node, role, until);
+        grant.map(Notice::Grant).map_err(|why| not_admin(engine, overlay, why))
+    };
     let mut renewed = Vec::new();
     for (name, shown) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id()) {
-        if let (Ok(was), Err(_)) = (before.grant(shown), after.grant(shown))
-            && is_renewed(&was.node())
-        {
-            let anew = Grant::by_admin(me, &own, was.node(), was.role().min(Role::Member), was.until());
-            notices.push(Notice::Grant(anew.map_err(|why| not_admin(engine, overlay, why))?));
-            renewed.push(Renewed { name: name.to_string(), id: was.node(), evicted: false });
+        if before.admits(shown) && !after.admits(shown) && is_renewed(&shown.node()) {
+            let terms = before.grants(shown).map(|was| (was.role().min(Role::Member), was.until()));
+            for (role, until) in terms.collect::<BTreeSet<_>>() {
+                notices.push(grant(shown.node(), role, until)?);
+            }
+            renewed.push(Renewed { name: name.to_string(), id: shown.node(), evicted: false });
         }
     }
-    let is_back =
-        |evicted: &&Eviction| after.eviction(&evicted.node()).is_none() && is_renewed(&evicted.node());
+    // Their eviction is void now, but so are their grants if the evicted admin had invited them.
+    let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
+    for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
+        match members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == *node) {
+            Some(shown) if after.admits(shown) => {}
+            Some(shown) => notices.push(grant(*node, shown.role().min(Role::Member), shown.until())?),
+            // It was evicted before this node joined, so its role is unknown.
+            None => notices.push(grant(*node, Role::Reader, None)?),
+        }
+    }
+    let is_back = |evicted: &&Eviction| {
+        let node = evicted.node();
+        after.eviction(&node).is_none() && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
+    };
     for evicted in before.evicted().filter(is_back) {
         let (id, name) = (evicted.node(), evicted.name().clone());
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });

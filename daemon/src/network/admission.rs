@@ -14,7 +14,7 @@
 //! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::invite`]).
 
 use chinwag_base::{
-    Eviction, Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, Role, WallTime,
+    Eviction, Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, WallTime,
 };
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,8 @@ pub enum Proof {
 /// The result of a successful admission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admitted {
-    /// A member, with the grant that it has shown, and the role that counts.
-    Member(Box<Grant>, Role),
+    /// A member, with the grant that it has shown.
+    Member(Box<Grant>),
     /// A joiner, and the inviter's answer to it. Such a connection ends after the exchange: the joiner connects again with its
     /// grant.
     Joiner(Box<Issued>),

@@ -9,9 +9,7 @@ use super::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use super::clocks::ClockReading;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
-use chinwag_base::{
-    Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Role, WallTime,
-};
+use chinwag_base::{Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WallTime};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
 use serde::de::DeserializeOwned;
@@ -58,7 +56,6 @@ pub(super) enum Answer {
 #[derive(Debug, Clone)]
 pub(super) struct Introduced {
     pub(super) grant: Box<Grant>,
-    pub(super) role: Role,
     pub(super) instance: u64,
     /// The instance that this end has sent.
     pub(super) own_instance: u64,
@@ -221,7 +218,7 @@ pub(super) async fn dial(
     let clock = Some(ClockReading::between(asked, theirs, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
     match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant, role) => Ok(Introduced { grant, role, instance, own_instance, clock }),
+        Admitted::Member(grant) => Ok(Introduced { grant, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -298,10 +295,9 @@ async fn decide(
     }
     let clock = hello.wall.map(|wall| ClockReading::heard(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
-        Admitted::Member(grant, role) => (
-            Outcome::Admitted(Introduced { grant, role, instance: hello.instance, own_instance, clock }),
-            None,
-        ),
+        Admitted::Member(grant) => {
+            (Outcome::Admitted(Introduced { grant, instance: hello.instance, own_instance, clock }), None)
+        }
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
 }
@@ -334,7 +330,7 @@ pub(super) mod tests {
 
     fn hello() -> Hello {
         let key = Keypair::from_secret([1; 32]);
-        let grant = Grant::by_root(&key, key.id(), Role::Admin);
+        let grant = Grant::by_root(&key, key.id(), chinwag_base::Role::Admin);
         Hello::new(OverlayId::of_root(&key.id()), 7, Proof::Grant(grant))
     }
 

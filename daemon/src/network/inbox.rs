@@ -281,7 +281,6 @@ mod tests {
                 peer: peer.id,
                 path: crate::network::Path { route: chinwag_membership::Route::Near, address, dialled: true },
                 grant: grant(),
-                role: Role::Member,
             };
             assert!(events.try_send((happening, Some(Arc::clone(peer)))).is_ok());
             assert!(matches!(inbox.try_next(), Some(Happening::Connected { .. })));

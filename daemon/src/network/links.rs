@@ -131,8 +131,8 @@ impl Links {
         let is_first = self.told.is_none();
         let (shared, _) = self.told.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
         link.connection.belong_to(shared.clone());
-        let Introduced { grant, role, .. } = link.introduced.clone();
-        is_first.then(|| (Happening::Connected { peer, path: link.path, grant, role }, shared.clone()))
+        let Introduced { grant, .. } = link.introduced.clone();
+        is_first.then(|| (Happening::Connected { peer, path: link.path, grant }, shared.clone()))
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.

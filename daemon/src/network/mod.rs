@@ -55,7 +55,7 @@ use crate::kad::Records;
 use crate::lock;
 use admission::{Admission, RefusalReason};
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
-use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, Role};
+use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_membership::Route;
 use connection::Peer;
@@ -239,8 +239,6 @@ pub enum Happening {
         path: Path,
         /// The grant that the peer has shown.
         grant: Box<Grant>,
-        /// The role that counts for it.
-        role: Role,
     },
     /// Another connection to a peer has taken over.
     Rerouted {

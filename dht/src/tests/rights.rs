@@ -87,6 +87,14 @@ fn a_former_members_value_is_accepted_from_a_member_only() {
 }
 
 #[test]
+fn a_value_of_a_reader_that_once_could_write_is_accepted_from_a_member_only() {
+    let (mut dht, earlier) = (owner(), put(3, 1, "from before"));
+    outputs(&mut dht, Input::Writers(BTreeSet::from([node(3)])));
+    assert_eq!(held_after(&mut dht, 3, earlier.clone()), BTreeSet::new());
+    assert_eq!(held_after(&mut dht, 2, earlier), BTreeSet::from(["from before".to_owned()]));
+}
+
+#[test]
 fn an_answer_with_a_readers_removal_hides_nothing() {
     let mut dht = owner();
     let value = put(2, 1, "by a member");

@@ -119,6 +119,21 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
 }
 
 #[test]
+fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
+    let mut network = grown(4, 1);
+    for n in [1, 2] {
+        network.add_as(Identity { grant: grant(&founder(), n, Role::Member), ..identity(n, 1) });
+        network.seed(n, 0);
+    }
+    network.run(s(5));
+    assert!(network.is_complete());
+    // A refusal at admission contains only the eviction.
+    let by_root = Eviction::by_root(&root(), network.id(0), identity(0, 1).name, NOW);
+    network.handle(0, Input::Notices(vec![Arc::new(Notice::Eviction(by_root))]));
+    assert_eq!([0, 1, 2].map(|n| evictions(&network, n)), [1, 0, 0]);
+}
+
+#[test]
 fn a_forged_notice_is_refused() {
     let mut network = grown(5, 3);
     let member = identity(1, 1);

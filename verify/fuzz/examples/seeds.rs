@@ -161,8 +161,8 @@ impl Scene {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         self.links.extend([(a, b), (b, a)]);
-        self.handle(a, Input::Connected { peer: b, role: samples::role(b) });
-        self.handle(b, Input::Connected { peer: a, role: samples::role(a) });
+        self.handle(a, Input::Connected { peer: b, grant: samples::grant_of(b) });
+        self.handle(b, Input::Connected { peer: a, grant: samples::grant_of(a) });
     }
 
     /// A step of the first node. The scene simulates its effect on the other nodes.

@@ -44,9 +44,10 @@ pub fn grant(n: u8) -> Grant {
     GRANTS[usize::from(n % 10)].clone()
 }
 
-/// The role in a node's grant.
-pub fn role(id: NodeId) -> Role {
-    GRANTS.iter().find(|grant| grant.node() == id).map_or(Role::Member, Grant::role)
+/// The grant that a node shows at admission.
+pub fn grant_of(id: NodeId) -> Box<Grant> {
+    let known = GRANTS.iter().find(|grant| grant.node() == id).cloned();
+    Box::new(known.unwrap_or_else(|| Grant::by_root(keypair(9), id, Role::Member)))
 }
 
 fn issue(n: u8) -> Grant {

@@ -305,8 +305,7 @@ impl World {
 
     fn connect(&mut self, peer: NodeId) {
         if self.links.insert(peer) {
-            let role = samples::role(peer);
-            self.handle(Input::Connected { peer, role });
+            self.handle(Input::Connected { peer, grant: samples::grant_of(peer) });
         }
     }
 

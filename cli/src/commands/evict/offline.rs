@@ -41,7 +41,13 @@ pub(super) async fn evict(
     }
     let mut exit = Exit::Yes;
     for member in due {
-        let request = EvictRequest { member: member.id.to_string(), root: None, renew: None, dry_run };
+        let request = EvictRequest {
+            member: member.id.to_string(),
+            root: None,
+            renew: None,
+            readmit: Vec::new(),
+            dry_run,
+        };
         match client.evict(&request).await {
             Ok(evicted) => {
                 if !context.out.json(&evicted)? && !dry_run {

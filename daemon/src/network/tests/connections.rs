@@ -172,8 +172,8 @@ async fn tcp_is_preferred_on_this_machine() {
     b.dial(&a);
     let address = b
         .until(|happening| match happening {
-            Happening::Connected { path, role, .. } => {
-                assert!(path.dialled && *role == chinwag_base::Role::Member);
+            Happening::Connected { path, grant, .. } => {
+                assert!(path.dialled && grant.role() == chinwag_base::Role::Member);
                 path.address
             }
             _ => None,

@@ -100,8 +100,7 @@ impl Admission for Book {
             match proof {
                 Proof::Grant(grant) => {
                     grant.verify(overlay, peer)?;
-                    let role = grant.role();
-                    Ok(Admitted::Member(Box::new(grant), role))
+                    Ok(Admitted::Member(Box::new(grant)))
                 }
                 Proof::Invite(shown) => {
                     // As if it were written to disk.

@@ -145,15 +145,15 @@ impl World {
         for (end, host, peer, peer_life) in [(0, from, to, lives.1), (1, to, from, lives.0)] {
             let link = Link { connection, end, peer_life };
             let before = self.machines[host.index()].links.insert(peer, link);
-            let role = self.machines[peer.index()].grant.role();
+            let grant = Box::new(self.machines[peer.index()].grant.clone());
             let peer = self.id_of(peer);
             match before {
                 Some(before) if before.peer_life == peer_life => {}
                 Some(_) => {
                     told.push((host, Input::Disconnected { peer, reason: Lost::Local }));
-                    told.push((host, Input::Connected { peer, role }));
+                    told.push((host, Input::Connected { peer, grant }));
                 }
-                None => told.push((host, Input::Connected { peer, role })),
+                None => told.push((host, Input::Connected { peer, grant })),
             }
             if let Some(before) = before {
                 self.forget_connection(before.connection);

@@ -1,0 +1,100 @@
+//! Every sequence of up to four grants, evictions, leaves and rejoins of one machine, against a plain model of its rights.
+//!
+//! Each state is checked before, at and after the end of each guest's grant, so a clock that is set back is covered too.
+
+use super::{Exclusion, Notice, Roll};
+use crate::{Eviction, Grant, Keypair, Role, WallTime};
+use std::sync::Arc;
+
+const STEPS_MAX: usize = 4;
+/// A role, and its end in milliseconds.
+type Terms = (Role, Option<u64>);
+const GRANTED: [Terms; 5] = [
+    (Role::Reader, Some(20)),
+    (Role::Reader, None),
+    (Role::Member, Some(10)),
+    (Role::Member, None),
+    (Role::Admin, None),
+];
+const TIMES: [u64; 5] = [0, 9, 10, 20, 30];
+
+/// Everything that may be signed about one key of the machine.
+struct Signed {
+    invited: (Terms, Grant),
+    grants: Vec<(Terms, Arc<Notice>)>,
+    eviction: Arc<Notice>,
+    leave: Arc<Notice>,
+}
+
+impl Signed {
+    fn about(n: u8, invited: Terms) -> Self {
+        let [root, admin, key] = [0, 1, 2 + n].map(|n| Keypair::from_secret([n; 32]));
+        let own = Grant::by_root(&root, admin.id(), Role::Admin);
+        let grant = |(role, end): Terms| {
+            Grant::by_admin(&admin, &own, key.id(), role, end.map(WallTime::from_unix_ms)).unwrap()
+        };
+        let (name, at) = (|| "laptop".parse().unwrap(), WallTime::from_unix_ms(0));
+        let eviction = Eviction::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
+        Signed {
+            invited: (invited, grant(invited)),
+            grants: GRANTED.map(|terms| (terms, Arc::new(Notice::Grant(grant(terms))))).into(),
+            eviction: Arc::new(Notice::Eviction(eviction)),
+            leave: Arc::new(Notice::Eviction(Eviction::leave(&key, grant(invited), name(), at))),
+        }
+    }
+}
+
+/// The model of one key.
+#[derive(Debug, Clone)]
+struct Model {
+    grants: Vec<Terms>,
+    is_removed: bool,
+}
+
+impl Model {
+    fn invited(signed: &Signed) -> Self {
+        Model { grants: vec![signed.invited.0], is_removed: false }
+    }
+
+    fn role(&self, now: u64) -> Option<Role> {
+        let valid = self.grants.iter().filter(|(_, end)| end.is_none_or(|end| now < end));
+        valid.map(|(role, _)| *role).max().filter(|_| !self.is_removed)
+    }
+}
+
+/// `models` has one entry per key that the machine has had; the last is its present one. Returns the number of states.
+fn explore(keys: &[Signed], roll: &Roll, models: &[Model], steps: usize) -> usize {
+    for (signed, model) in keys.iter().zip(models) {
+        for now in TIMES {
+            let rights = roll.rights(&signed.invited.1, WallTime::from_unix_ms(now));
+            assert_eq!(rights.ok().map(Grant::role), model.role(now), "at {now}: {models:?}");
+            assert_eq!(matches!(rights, Err(Exclusion::Removed(_))), model.is_removed, "{models:?}");
+        }
+    }
+    if steps == STEPS_MAX {
+        return 1;
+    }
+    let signed = &keys[models.len() - 1];
+    let grants = signed.grants.iter().map(|(terms, notice)| (Some(*terms), notice));
+    let mut states = 1;
+    for (granted, notice) in grants.chain([(None, &signed.eviction), (None, &signed.leave)]) {
+        let (mut roll, mut models) = (roll.clone(), models.to_vec());
+        roll.merge(signed.invited.1.overlay(), [notice.clone()]).unwrap();
+        let model = models.last_mut().unwrap();
+        model.grants.extend(granted);
+        model.is_removed |= granted.is_none();
+        states += explore(keys, &roll, &models, steps + 1);
+    }
+    let rejoined = [models, &[Model::invited(&keys[models.len()])]].concat();
+    states + explore(keys, roll, &rejoined, steps + 1)
+}
+
+#[test]
+fn a_nodes_role_is_the_highest_of_its_valid_grants_until_it_is_removed() {
+    for first in [(Role::Reader, None), (Role::Member, Some(20))] {
+        let invited = |n| if n == 0 { first } else { (Role::Reader, Some(10)) };
+        let keys: Vec<Signed> = (0..=STEPS_MAX as u8).map(|n| Signed::about(n, invited(n))).collect();
+        let states = explore(&keys, &Roll::default(), &[Model::invited(&keys[0])], 0);
+        assert_eq!(states, 1 + 8 + 64 + 512 + 4_096);
+    }
+}

@@ -1,0 +1,44 @@
+//! The grants that connected peers have shown at admission, and the roles that follow from them.
+//!
+//! A peer can withhold its member record, so membership alone doesn't notice when its rights change.
+
+use chinwag_base::{Grant, NodeId, Role};
+use std::collections::BTreeMap;
+
+/// The connected peers.
+#[derive(Debug, Default)]
+pub(crate) struct AdmittedPeers(BTreeMap<NodeId, AdmittedPeer>);
+
+#[derive(Debug)]
+struct AdmittedPeer {
+    grant: Box<Grant>,
+    /// `None` once it is no member. Its connection is being closed then.
+    role: Option<Role>,
+}
+
+impl AdmittedPeers {
+    pub(crate) fn insert(&mut self, peer: NodeId, grant: Box<Grant>, role: Option<Role>) {
+        self.0.insert(peer, AdmittedPeer { grant, role });
+    }
+
+    pub(crate) fn remove(&mut self, peer: &NodeId) {
+        self.0.remove(peer);
+    }
+
+    /// Whether a peer is still connected although it is no member.
+    pub(crate) fn is_excluded(&self, peer: &NodeId) -> bool {
+        self.0.get(peer).is_some_and(|peer| peer.role.is_none())
+    }
+
+    /// Derives all roles again, and returns the peers whose role has changed. An excluded peer stays excluded until it reconnects.
+    pub(crate) fn review(&mut self, role_of: impl Fn(&Grant) -> Option<Role>) -> Vec<(NodeId, Option<Role>)> {
+        let mut changed = Vec::new();
+        for (id, peer) in self.0.iter_mut().filter(|(_, peer)| peer.role.is_some()) {
+            let role = role_of(&peer.grant);
+            if std::mem::replace(&mut peer.role, role) != role {
+                changed.push((*id, role));
+            }
+        }
+        changed
+    }
+}

@@ -1,0 +1,282 @@
+//! Members that misbehave, with real keys and frames.
+
+use super::*;
+use chinwag_base::limits::QUICK_LIVES_MAX;
+use chinwag_base::{Digest, Eviction, Notice, ReplicaId, Value};
+use chinwag_crdt::{Clock, Dots, Effect, Extent, Hlc, Part, Promise, Slice};
+use chinwag_gossip::{Message, Report, Summary};
+use chinwag_membership::{Record, Update};
+
+pub(super) const S: Duration = Duration::from_secs(1);
+
+/// The misbehaving peer.
+fn hostile() -> NodeId {
+    keypair(9).id()
+}
+
+pub(super) fn dot(node: NodeId, life: u64, counter: u64) -> Dot {
+    Dot::new(ReplicaId { node, generation: Generation::new(life) }, counter)
+}
+
+pub(super) fn entry(
+    dot: Dot,
+    key: &str,
+    value: Option<&str>,
+    removed: impl IntoIterator<Item = Dot>,
+) -> Entry {
+    let effect =
+        value.map_or(Effect::Delete, |text| Effect::Set { value: Value::new(text.as_bytes()).unwrap() });
+    Entry { dot, hlc: Hlc::ZERO, key: key.parse().unwrap(), effect, removed: Dots::from_iter(removed) }
+}
+
+/// Two honest members with the key `cfg`, written as `dot(a, 2, 1)`, and their logs cut as usual.
+pub(super) fn overlay() -> (World, NodeId, NodeId) {
+    let (mut world, a, b) = pair();
+    world.write(a, 1, set("cfg", "good"), Wait::All);
+    world.run(3 * S);
+    (world, a, b)
+}
+
+impl World {
+    pub(super) fn send_message(&mut self, to: NodeId, from: NodeId, message: Message) {
+        let (lane, bytes) = (message.lane(), wire::encode(&wire::Frame::Gossip(message)));
+        assert!(bytes.len() <= lane.frame_bytes_max());
+        self.give(to, Input::Frame { from, lane, bytes });
+    }
+
+    pub(super) fn offer(&mut self, to: NodeId, from: NodeId, entry: Entry) {
+        self.send_message(
+            to,
+            from,
+            Message::Relay { bundles: vec![self.signed(entry.dot.replica.node, entry)] },
+        );
+    }
+
+    pub(super) fn send_record_of_member(&mut self, to: NodeId, from: NodeId, record: Record) {
+        let news = chinwag_membership::Message::News(vec![Update::Record(Arc::new(record))]);
+        self.give(
+            to,
+            Input::Frame { from, lane: Lane::Gossip, bytes: wire::encode(&wire::Frame::Membership(news)) },
+        );
+    }
+
+    pub(super) fn record_of(&self, id: NodeId) -> Arc<Record> {
+        self.node(id).membership().records().find(|record| record.id() == id).unwrap().clone()
+    }
+
+    pub(super) fn notify(&mut self, at: NodeId, notice: Notice) {
+        self.give(at, Membership::Notices(vec![Arc::new(notice)]));
+        self.run(S);
+    }
+
+    pub(super) fn evict(&mut self, at: NodeId, node: NodeId) {
+        self.notify(at, Notice::Eviction(Eviction::by_root(&self.root, node, "x".parse().unwrap(), WALL)));
+        self.give(at, Input::Disconnected { peer: node, reason: Lost::Local });
+    }
+
+    pub(super) fn read_key(&self, at: NodeId, key: &str) -> Option<Read> {
+        self.node(at).gossip().replica().get(&key.parse().unwrap())
+    }
+
+    /// Claims `clock`, reports that its log is cut, and sends these cells as the whole state. Question numbers are guessed.
+    fn send_false_state(
+        &mut self,
+        to: NodeId,
+        from: NodeId,
+        clock: Clock,
+        cells: Vec<(chinwag_base::Key, Vec<Part>)>,
+    ) {
+        let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: true };
+        self.send_message(
+            to,
+            from,
+            Message::Report(Report { summary, since: None, clock: clock.clone(), more: false, ask: false }),
+        );
+        let slice = Slice { extent: Extent::Range { after: None, until: None }, cells };
+        for _ in 0..20 {
+            for number in 1..6 {
+                let promise = Some(Promise { clock: clock.clone(), ..Promise::default() });
+                self.send_message(to, from, Message::Chunk { chunk: number, bundles: Vec::new(), cut: true });
+                self.send_message(
+                    to,
+                    from,
+                    Message::Promise { number, promise, cells: 0, symbols: Vec::new() },
+                );
+                self.send_message(
+                    to,
+                    from,
+                    Message::Slice { number, slice: slice.clone(), left: BTreeSet::new(), stale: false },
+                );
+            }
+            self.run(S / 4);
+        }
+    }
+}
+
+fn erases_by_whole_cells(role: Role) -> bool {
+    let (mut world, a, b) = overlay();
+    world.admit(a, hostile(), role);
+    let mut clock = world.node(a).gossip().replica().clock().clone();
+    clock.insert(dot(b, 77, 1));
+    world.send_false_state(a, hostile(), clock, Vec::new());
+    assert_eq!(world.read_key(a, "cfg"), world.read_key(b, "cfg"));
+    world.read_key(a, "cfg").is_none()
+}
+
+#[test]
+fn a_member_can_erase_keys_by_whole_cells_and_a_reader_cannot() {
+    assert_eq!([Role::Member, Role::Reader].map(erases_by_whole_cells), [true, false]);
+}
+
+#[test]
+fn a_reader_deletes_nothing_under_its_own_key_or_an_invented_one() {
+    for role in [Role::Reader, Role::Member] {
+        for author in [hostile(), keypair(10).id()] {
+            let (mut world, a, b) = overlay();
+            world.admit(a, hostile(), role);
+            world.offer(a, hostile(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
+            assert!(world.read_key(a, "cfg").is_some(), "a removal counts under its own key only");
+            world.offer(a, hostile(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
+            world.run(5 * S);
+            assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_none()), [role == Role::Member; 2]);
+        }
+    }
+}
+
+#[test]
+fn invented_lives_of_another_node_only_delay_it() {
+    let (mut world, a, b) = overlay();
+    let liar = hostile();
+    world.admit(a, liar, Role::Member);
+    let forged = world.signed(liar, entry(dot(b, 1_000, 1), "x", None, []));
+    world.send_message(a, liar, Message::Relay { bundles: vec![forged] });
+    let replica = world.node(a).gossip().replica();
+    assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
+    // A promised clock has none.
+    let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
+    (0..=QUICK_LIVES_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
+    world.send_false_state(a, liar, clock, cells);
+    assert!(world.node(b).gossip().replica().clock().covers(dot(b, 1_000, 1)));
+    world.run(60 * S);
+    world.write(b, 2, set("k", "v"), Wait::Local);
+    world.run(S);
+    assert!(world.read_key(a, "k").is_some());
+}
+
+#[test]
+fn a_void_grant_in_a_record_gives_no_rights() {
+    // The stolen admin had invited a reader, whose grant `evict` has renewed.
+    let (mut world, a, b) = overlay();
+    let (stolen, reader) = (keypair(8), keypair(9).id());
+    let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
+    world.notify(a, Notice::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
+    world.evict(a, stolen.id());
+    world.admit(a, reader, Role::Reader);
+    world.offer(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
+    assert!(world.read_key(a, "cfg").is_some(), "control");
+
+    let void = Grant::by_admin(&stolen, &of_stolen, reader, Role::Member, None).unwrap();
+    let mut statement = world.record_of(b).statement().clone();
+    (statement.id, statement.name) = (reader, "reader".parse().unwrap());
+    world.send_record_of_member(a, reader, Record::sign_statement(&keypair(9), void, statement));
+    world.offer(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
+    world.run(3 * S);
+    assert_eq!(
+        [a, b].map(|at| world.read_key(at, "cfg").is_some()),
+        [true; 2],
+        "the reader must not delete it"
+    );
+}
+
+#[test]
+fn a_relay_cannot_swap_the_grant_in_another_members_record() {
+    for is_swapped in [false, true] {
+        let mut world = World::new();
+        let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+        let old = world.record_of(b).grant().clone();
+        world.connect(a, b);
+        world.notify(a, Notice::Grant(Grant::by_root(&world.root, b, Role::Member)));
+        // The grant is the last field of a record.
+        use chinwag_base::codec::{decode, encode};
+        let genuine = world.record_of(b);
+        let mut bytes = encode(&*genuine);
+        if is_swapped {
+            bytes.truncate(bytes.len() - encode(genuine.grant()).len());
+            bytes.extend(encode(&old));
+        }
+        let returning = world.join(3);
+        let reader = hostile();
+        world.admit(returning, reader, Role::Reader);
+        world.send_record_of_member(returning, reader, decode::<65_536, Record>(&bytes).unwrap());
+        assert_eq!(world.node(returning).membership().is_member(&b), !is_swapped);
+        world.connect(returning, a);
+        world.connect(returning, b);
+        world.run(3 * S);
+        world.write(b, 1, set("k", "v"), Wait::Local);
+        world.run(5 * S);
+        assert!(world.read_key(a, "k").is_some(), "control");
+        assert!(world.read_key(returning, "k").is_some(), "swapped: {is_swapped}");
+    }
+}
+
+/// Whole cells have no signatures. `docs/src/operating/security.md` lists this as not protected.
+#[test]
+fn whole_cells_from_a_member_can_contain_a_value_in_another_members_name() {
+    let (mut world, a, b) = overlay();
+    let liar = hostile();
+    world.admit(a, liar, Role::Member);
+    let replica = world.node(a).gossip().replica();
+    let (mut clock, mut cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
+    let of_b = dot(b, 77, 1);
+    clock.insert(of_b);
+    let value = Value::new(b"forged".as_slice()).unwrap();
+    cells.push(("order".parse().unwrap(), vec![Part::Sibling { dot: of_b, hlc: Hlc::ZERO, value }]));
+    world.send_false_state(a, liar, clock, cells);
+    assert!(world.read_key(b, "order").is_some());
+}
+
+#[test]
+fn a_fork_ends_when_its_author_is_evicted_and_the_key_is_written_again() {
+    let (mut world, a, b) = overlay();
+    for (at, never_written) in [(a, 1), (b, 2)] {
+        let liar = hostile();
+        world.admit(at, liar, Role::Member);
+        let bundle =
+            world.signed(liar, entry(dot(liar, 1, 1), "x", Some("v"), [dot(liar, 7, never_written)]));
+        world.send(at, liar, bundle);
+    }
+    for at in [a, b] {
+        world.evict(at, keypair(9).id());
+        world.write(at, 2, set("x", "again"), Wait::Local);
+    }
+    world.run(300 * S);
+    let [of_a, of_b] = [a, b].map(|at| world.node(at).gossip().replica().digest());
+    assert_eq!(of_a, of_b);
+}
+
+#[test]
+fn a_member_cannot_use_up_another_members_dht_quota() {
+    use chinwag_dht::{Ask, Edit, Question};
+    let mut world = World::new();
+    let a = world.join_with(1, Role::Admin, |mut config, me, now| {
+        config.dht.limits.publisher_records_max = 20;
+        Node::new(config, me, Recovered::default(), 1, now)
+    });
+    let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
+    let put =
+        |key: &str| Ask::Put { key: key.parse().unwrap(), edit: edit.clone(), expires: None, quorum: None };
+    assert!(world.ask(a, put("before")).result.is_ok(), "control");
+    let liar = hostile();
+    world.admit(a, liar, Role::Member);
+    for n in 0..20 {
+        let record = chinwag_dht::Record::blob([n], a, WALL).until(None, WALL);
+        let message = chinwag_dht::Message::Put { question: Question(n.into()), record, passed_on: true };
+        world.give(
+            a,
+            Input::Frame { from: liar, lane: Lane::Bulk, bytes: wire::encode(&wire::Frame::Dht(message)) },
+        );
+    }
+    world.run(S);
+    assert_eq!(world.node(a).dht().store().usage().records, 21, "control");
+    world.ask(a, put("after")).result.unwrap();
+}
