@@ -71,6 +71,11 @@ impl Cell {
                 .is_some_and(|rest| !rest.set.is_empty() || rest.flag.is_live() || rest.counter.is_live())
     }
 
+    /// Whether concurrent writes have left several values or several kinds.
+    pub(crate) fn has_conflict(&self) -> bool {
+        self.register.has_siblings() || self.rest.is_some() && self.kinds().nth(1).is_some()
+    }
+
     /// The dot of the value if the cell is a register with one value and without a lease.
     pub(crate) fn only_value(&self) -> Option<Dot> {
         match &self.register {

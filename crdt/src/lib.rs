@@ -58,6 +58,7 @@
 mod account;
 mod admission;
 mod cell;
+mod conflict;
 mod counter;
 mod dirty;
 mod doomed;
@@ -100,6 +101,7 @@ pub use cell::Cell;
 pub use change::{Change, What};
 pub use clock::Clock;
 pub use condition::{Condition, Found};
+pub use conflict::Conflict;
 pub use dot::Dot;
 pub use dots::Dots;
 pub use entry::{Effect, Entry, Refusal, Run};

@@ -39,6 +39,8 @@ pub(crate) struct CellStore {
     damaged: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: Dirty,
+    /// Keys with several values or kinds, visible or not. Live fields beneath a key count as a kind.
+    conflicts: BTreeSet<Key>,
 }
 
 /// What is derived from cells.
@@ -195,6 +197,16 @@ impl CellStore {
         &self.damaged
     }
 
+    /// Keys with several values or kinds, some of which may be hidden.
+    pub(crate) fn conflicts(&self) -> &BTreeSet<Key> {
+        &self.conflicts
+    }
+
+    fn has_conflict(&self, key: &Key, cell: &Cell) -> bool {
+        let has_fields = || self.sums.fields > 0 && self.beneath(key).any(|(_, field)| field.is_live());
+        cell.has_conflict() || cell.is_live() && has_fields()
+    }
+
     /// Number of keys changed since the last checkpoint.
     pub(crate) fn changed(&self) -> usize {
         self.dirty.len()
@@ -214,9 +226,9 @@ impl CellStore {
             }
             Entry::Occupied(found) => found.get_mut(),
         };
-        let was_live = cell.is_live();
+        let (was_live, had_conflict) = (cell.is_live(), cell.has_conflict());
         let result = self.sums.alter(key, cell, change);
-        let (is_live, is_empty) = (cell.is_live(), cell.is_empty());
+        let (is_live, is_empty, has_conflict) = (cell.is_live(), cell.is_empty(), cell.has_conflict());
         self.dirty.touch(key, std::mem::replace(&mut cell.is_dirty, true));
         match slot {
             Entry::Vacant(vacant) if !is_empty => {
@@ -232,7 +244,19 @@ impl CellStore {
         if was_live != is_live && !self.is_live_but(&key.root(), key) {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
         }
+        let may_be_in_map = self.sums.fields > 0 || !self.conflicts.is_empty();
+        if had_conflict != has_conflict || was_live != is_live && may_be_in_map {
+            std::iter::once(key.clone()).chain(key.parents()).for_each(|key| self.index_conflict(key));
+        }
         result
+    }
+
+    fn index_conflict(&mut self, key: Key) {
+        if self.has_conflict(&key, self.cell(&key)) {
+            self.conflicts.insert(key);
+        } else {
+            self.conflicts.remove(&key);
+        }
     }
 
     /// Whether a root key or any field beneath it is live, ignoring `but`.
@@ -301,10 +325,25 @@ impl CellStore {
         self.cells = cells.collect();
         self.sums.append(sums);
         self.live = if self.sums.fields == 0 { live } else { self.live_roots() };
+        self.conflicts = self.find_conflicts();
         doomed.iter().for_each(|(dot, key)| self.doomed.insert(*dot, key));
         self.damaged = damaged;
         self.settle();
         newest
+    }
+
+    /// Scans all cells for conflicts. Fields directly follow their key, so the next live cell shows whether there are any.
+    fn find_conflicts(&self) -> BTreeSet<Key> {
+        let mut live = self.cells.iter().filter(|(_, cell)| cell.is_live()).peekable();
+        let mut conflicts = BTreeSet::new();
+        while let Some((key, cell)) = live.next() {
+            let has_fields =
+                self.sums.fields > 0 && live.peek().is_some_and(|(next, _)| next.is_beneath(key));
+            if cell.has_conflict() || has_fields {
+                conflicts.insert(key.clone());
+            }
+        }
+        conflicts
     }
 
     /// Counts the live root keys. Fields directly follow their root.

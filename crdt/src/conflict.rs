@@ -1,0 +1,125 @@
+//! Conflicts: keys on which concurrent writes have left more than a plain read shows.
+//!
+//! A register may hold several values, and a key may hold several kinds, a map among them. Both last until the next write or
+//! delete of the key. The store indexes the keys that hold either, so that finding them doesn't cost a scan. The index
+//! ignores leases; this module checks what readers see.
+
+use crate::{Kind, Replica, Sibling};
+use chinwag_base::Key;
+
+/// What concurrent writes have left on a key or field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Conflict {
+    /// A register's values, the one that a read shows first. At least two of them differ.
+    Values(Vec<Sibling>),
+    /// Two or more kinds.
+    Kinds(Vec<Kind>),
+}
+
+impl Replica {
+    /// The conflict on a key, or else on the nearest map that contains it, with the key that has it.
+    pub fn conflict(&self, key: &Key) -> Option<(Key, Conflict)> {
+        let indexed = self.store().conflicts();
+        if indexed.is_empty() {
+            return None;
+        }
+        let mut keys = std::iter::once(key.clone()).chain(key.parents()).filter(|key| indexed.contains(key));
+        keys.find_map(|key| self.visible_conflict(&key).map(|conflict| (key, conflict)))
+    }
+
+    /// The root keys with a conflict in them or in a field, sorted, from the first one after `after`, which needn't be a valid
+    /// key.
+    pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
+        let indexed = self.store().conflicts();
+        let keys =
+            after.parse::<Key>().map_or_else(|_| indexed.range::<Key, _>(..), |key| indexed.range(key..));
+        let keys = keys.filter(move |key| key.root_str() > after && self.visible_conflict(key).is_some());
+        let mut last = None;
+        keys.filter(move |key| last.replace(key.root_str()) != Some(key.root_str())).map(Key::root)
+    }
+
+    fn visible_conflict(&self, key: &Key) -> Option<Conflict> {
+        let kinds = self.kinds(key);
+        if kinds.len() > 1 {
+            return Some(Conflict::Kinds(kinds));
+        }
+        let crate::Read::Register { value, siblings } = self.store().shown(key).register.read()? else {
+            return None;
+        };
+        // Members that have written the same value agree.
+        siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Op;
+    use crate::tests::world::{World, delete, increment, key, set, value};
+
+    fn field(name: &str, text: &str) -> Op {
+        Op::Set { key: key("map").field(name).unwrap(), value: value(text) }
+    }
+
+    /// Two replicas after they have exchanged these concurrent writes.
+    fn merged(writes: Vec<(Op, Op)>) -> World {
+        let mut world = World::new(2);
+        for (one, other) in writes {
+            world.write(0, one).unwrap();
+            world.write(1, other).unwrap();
+        }
+        world.converge();
+        world
+    }
+
+    fn listed(world: &World, after: &str) -> Vec<String> {
+        let of = |at: usize| {
+            world.replicas[at].conflicts_after(after).map(|key| key.to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(of(0), of(1));
+        of(0)
+    }
+
+    #[test]
+    fn concurrent_values_and_kinds_are_conflicts_until_the_next_write() {
+        let mut world = merged(vec![
+            (set("note", "a"), set("note", "b")),
+            (set("same", "v"), set("same", "v")),
+            (increment("sum", 1), increment("sum", 2)),
+            (set("kinds", "a"), increment("kinds", 1)),
+            (field("x", "a"), field("x", "b")),
+            (field("y", "a"), field("y", "b")),
+        ]);
+        assert_eq!(listed(&world, ""), ["kinds", "map", "note"]);
+        assert_eq!(listed(&world, "map"), ["note"]);
+        assert!(
+            matches!(world.replicas[0].conflict(&key("note")), Some((_, Conflict::Values(v))) if v.len() == 2)
+        );
+        world.write(0, set("note", "c")).unwrap();
+        world.write(1, delete("kinds", Some(Kind::Counter))).unwrap();
+        world.converge();
+        assert_eq!(listed(&world, ""), ["map"]);
+    }
+
+    #[test]
+    fn a_register_beside_a_map_is_a_conflict_in_either_order_of_arrival() {
+        let mut world = merged(vec![(set("map", "a"), field("x", "b"))]);
+        assert_eq!(listed(&world, ""), ["map"]);
+        let found = world.replicas[0].conflict(&key("map").field("x").unwrap());
+        assert_eq!(found, Some((key("map"), Conflict::Kinds(vec![Kind::Register, Kind::Map]))));
+        world.write(0, delete("map", Some(Kind::Register))).unwrap();
+        world.converge();
+        assert!(world.replicas[1].store().conflicts().is_empty());
+    }
+
+    #[test]
+    fn conflicts_are_found_again_in_a_checkpoint() {
+        let world = merged(vec![(set("map", "a"), field("x", "b")), (set("note", "a"), set("note", "b"))]);
+        let before = world.replicas[0].store();
+        let mut stock = crate::Stock::default();
+        before.range(..).for_each(|(key, cell)| stock.put(key.clone(), cell.parts()));
+        let mut store = crate::store::CellStore::default();
+        store.load(stock, &[], Default::default());
+        assert_eq!((store.conflicts(), store.conflicts().len()), (before.conflicts(), 2));
+    }
+}
