@@ -238,6 +238,9 @@ pub struct KeysQuery {
     /// Which keys: see [`Pattern`](crate::Pattern). All without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
+    /// Only keys on which concurrent writes have left several values or types, in the key or in a field.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub conflicts: bool,
     /// At most so many; the daemon has a bound of its own, [`KEYS_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,

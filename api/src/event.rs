@@ -3,7 +3,7 @@
 //! A stream starts with an event `ready`, once nothing more can be missed. `GET /v1/watch` then sends `change`, each with its
 //! [`Position`]. A watcher that comes back with a position gets the changes after it. If they are no longer kept, or if a
 //! watcher has fallen too far behind, it gets `reset`, then a `cell` for each key as it is now, then `ready` again.
-//! `GET /v1/events` sends `event`. The data of each server-sent event is one JSON object with its schema.
+//! `GET /v1/events` sends `event`; past ones, if they are requested, come before `ready`. The data of each server-sent event is one JSON object with its schema.
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
@@ -21,6 +21,18 @@ pub struct WatchQuery {
     /// browsers send by themselves, means the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Position>,
+}
+
+/// The query of `GET /v1/events`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EventsQuery {
+    /// Only events of this level and above. All without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<Level>,
+    /// First send the kept events from this time on, by the daemon's clock. No past events without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_unix_ms: Option<u64>,
 }
 
 /// A place in what one daemon tells in one of its lives. Opaque to clients; it is the `id` of the server-sent event too.
@@ -202,6 +214,22 @@ pub enum Level {
     Warn,
     /// Something is broken.
     Error,
+}
+
+impl Level {
+    /// All levels, ascending.
+    pub const ALL: [Level; 5] = [Level::Trace, Level::Debug, Level::Info, Level::Warn, Level::Error];
+
+    /// Its name, as in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Level::Trace => "trace",
+            Level::Debug => "debug",
+            Level::Info => "info",
+            Level::Warn => "warn",
+            Level::Error => "error",
+        }
+    }
 }
 
 /// An event of the node: what the logs show.

@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, path, what follows the path, and what it does.
-const ENDPOINTS: [(&str, &str, &str, &str); 42] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 43] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -41,6 +41,7 @@ const ENDPOINTS: [(&str, &str, &str, &str); 42] = [
     ("GET", paths::TRACE, "/KEY/FIELD", "the same for a field"),
     ("GET", paths::WATCH, "", "changes as they become visible: server-sent events"),
     ("GET", paths::EVENTS, "", "the daemon's events: server-sent events"),
+    ("GET", paths::CONVERGENCE, "", "waits until the members hold the same state"),
     ("GET", paths::DIFF, "/NAME", "which writes a member and this daemon lack of each other"),
     ("POST", paths::DHT_WRITE, "", "writes a cell of the DHT"),
     ("GET", paths::DHT_CELLS, "/KEY", "what a key of the DHT holds"),

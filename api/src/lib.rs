@@ -24,10 +24,10 @@
 //! | `GET /v1/writes?limit=` | [`Writes`] |
 //! | `GET /v1/cells/KEY?siblings&after=TOKEN` | [`Cell`] |
 //! | `GET /v1/cells?prefix=&siblings&limit=&after=&after_write=TOKEN` | [`Cells`] |
-//! | `GET /v1/keys?pattern=&limit=&after=&after_write=TOKEN` | [`Keys`] |
+//! | `GET /v1/keys?pattern=&conflicts&limit=&after=&after_write=TOKEN` | [`Keys`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
 //! | `GET /v1/watch?pattern=&after=POSITION` | server-sent [`Watched`] |
-//! | `GET /v1/events` | server-sent [`NodeEvent`] |
+//! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
@@ -41,6 +41,7 @@
 //! | `GET /v1/grants` | [`Grants`] |
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
+//! | `GET /v1/convergence?online&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, the name or the id of a member, or enough of it | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
 //! | `POST /v1/dht/write` [`DhtWrite`] | [`DhtWritten`] |
@@ -59,6 +60,7 @@ pub mod check;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod compact;
+pub mod convergence;
 pub mod dht;
 pub mod diff;
 pub mod doctor;
@@ -97,13 +99,14 @@ pub use chinwag_base::{BlobHash, Digest, Pattern};
 #[cfg(feature = "client")]
 pub use client::Client;
 pub use compact::Compacted;
+pub use convergence::{Convergence, ConvergenceQuery};
 pub use dht::{
     DhtAdded, DhtAsked, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtGot, DhtKind, DhtOp,
     DhtRecords, DhtRecordsQuery, DhtRow, DhtStatus, DhtTimeQuery, DhtVerdict, DhtWrite, DhtWritten,
 };
 pub use diff::{Diff, DiffKey, DiffWriter};
 pub use doctor::{Doctor, Finding, Verdict};
-pub use event::{Change, NodeEvent, Position, Ready, Reset, WatchQuery, Watched, What};
+pub use event::{Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchQuery, Watched, What};
 pub use explain::{Clue, ClueKind, Explained};
 pub use failure::{Exit, Failure, Kind};
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};

@@ -13,6 +13,8 @@ pub const V1: &str = "/v1";
 pub const VERSION: &str = "/v1/version";
 /// `GET`: [`Status`](crate::Status).
 pub const STATUS: &str = "/v1/status";
+/// `GET`: [`Convergence`](crate::Convergence), when it is reached or the time is over.
+pub const CONVERGENCE: &str = "/v1/convergence";
 /// `GET`: [`Members`](crate::Members).
 pub const MEMBERS: &str = "/v1/members";
 /// `GET`, followed by a slash and the escaped name or id of a member: [`Explained`](crate::Explained).

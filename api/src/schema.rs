@@ -82,6 +82,7 @@ schemas! {
     crate::Version => "chinwag.version/1",
     crate::Status => "chinwag.status/1",
     crate::Doctor => "chinwag.doctor/1",
+    crate::Convergence => "chinwag.convergence/1",
     crate::Diff => "chinwag.diff/1",
     crate::Evicted => "chinwag.evicted/1",
     crate::GrantRow => "chinwag.grant/1",

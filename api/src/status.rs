@@ -18,6 +18,9 @@ pub struct Version {
     pub protocol_min: u16,
 }
 
+/// Conflicts that a status counts: the daemon does nothing else meanwhile. `GET /v1/keys?conflicts` lists all.
+pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
+
 /// `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Status {
@@ -52,6 +55,9 @@ pub struct Status {
     pub phi_highest: Option<Phi>,
     /// Live keys.
     pub keys: u64,
+    /// Keys on which concurrent writes have left several values or types, counted up to [`CONFLICTS_COUNTED_MAX`].
+    #[serde(default)]
+    pub conflicts: u64,
     /// The digest of the whole replicated state. Equal digests mean equal state.
     pub digest: Digest,
     /// How many of all members are known to have this state.

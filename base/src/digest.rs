@@ -76,14 +76,10 @@ impl SubAssign for Digest {
     }
 }
 
-/// All 32 hexadecimal digits. `{:#}` prints the first eight in two groups, for comparison by people: `9c1f a07e`.
+/// All 32 hexadecimal digits. `{:#}` prints the first eight, the one short form that people see: `9c1fa07e`.
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if f.alternate() {
-            write!(f, "{:04x} {:04x}", (self.0 >> 112) as u16, (self.0 >> 96) as u16)
-        } else {
-            write!(f, "{:032x}", self.0)
-        }
+        if f.alternate() { write!(f, "{:08x}", self.0 >> 96) } else { write!(f, "{:032x}", self.0) }
     }
 }
 
@@ -128,6 +124,6 @@ mod tests {
         assert_eq!(a.to_string(), "16d9bb1a50a24cef0dc5a70fafebbca5");
         assert_eq!(a.to_string().parse(), Ok(a));
         assert_ne!(Digest::of("t", b"a"), Digest::of("u", b"a"));
-        assert_eq!(format!("{:#}", Digest(0x9c1f_a07e << 96)), "9c1f a07e");
+        assert_eq!(format!("{:#}", Digest(0x9c1f_a07e << 96)), "9c1fa07e");
     }
 }

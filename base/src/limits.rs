@@ -259,6 +259,15 @@ pub const CHANGE_WAS_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 pub const EVENTS_KEPT_MAX: usize = 2_048;
 /// Bytes of those events, encoded.
 pub const EVENTS_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Bytes of past events from `info` up that a daemon keeps for `chinwag logs`, encoded: about 10,000 events, which are months
+/// of a quiet overlay or an hour under load. Their file has twice as many at most.
+pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The same for `debug` events, in memory only: about 1,000, enough to look at an incident right after it.
+pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
+/// Lines about the replicated state that the default log has within any second: about what a person can follow.
+pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
+/// Keys with new conflicts that wait to be logged. Further ones are only counted; `keys --conflicts` lists all.
+pub const LOG_CONFLICTS_MAX: usize = 1_024;
 /// Members with a row of their own in a daemon's history: 600 KiB of memory. All others share one row.
 pub const HISTORY_ROWS_MAX: usize = 256;
 /// Changes in the list of latest writes: more than a screen shows.

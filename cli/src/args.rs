@@ -45,7 +45,7 @@ pub(crate) struct Global {
     /// Ask the daemon that listens on this socket
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Answer with one JSON object; `watch` and `export` with one a line. Errors are JSON on standard error
+    /// Answer with one JSON object; `watch`, `logs` and `export` with one a line. Errors are JSON on standard error
     #[arg(long, global = true)]
     pub(crate) json: bool,
     /// When to colour; NO_COLOR is respected
@@ -82,6 +82,9 @@ pub(crate) enum Command {
     Status(commands::status::StatusArgs),
     #[command(alias = "peers", alias = "nodes")]
     Members(commands::members::MembersArgs),
+    #[command(alias = "log")]
+    Logs(commands::logs::LogsArgs),
+    Wait(commands::wait::WaitArgs),
     Explain(commands::explain::ExplainArgs),
     Reach(commands::reach::ReachArgs),
     Web(commands::web::WebArgs),
@@ -120,7 +123,10 @@ pub(crate) enum Command {
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
     ("Members", &["evict", "grant", "grants", "root"]),
-    ("Look", &["status", "members", "top", "explain", "reach", "diff", "web", "doctor", "check"]),
+    (
+        "Look",
+        &["status", "members", "logs", "wait", "top", "explain", "reach", "diff", "web", "doctor", "check"],
+    ),
     (
         "State",
         &[

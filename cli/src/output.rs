@@ -207,6 +207,11 @@ impl Output {
         self.color_data
     }
 
+    /// Whether [`Self::paint_prose`] colours.
+    pub(crate) fn has_prose_color(&self) -> bool {
+        self.color_prose
+    }
+
     /// Text for [`Self::line`] in its tone.
     pub(crate) fn paint(&self, tone: Tone, text: &str) -> String {
         painted(self.color_data, tone, text)

@@ -265,10 +265,10 @@ async fn members_are_sorted_and_cannot_steer_the_terminal() {
     };
     let world = World::of(move |_| Says::yes(&members));
     let out = "\
-NAME           STATE      φ  INC     RTT  HEARD  BEHIND  DIGEST     ADDRESS
-beta *         alive      –    1       –      –       –  9c1f a07e  127.0.0.1:7171
-gamma          suspect  5.1    3  0.5 ms  2.9 s      12  9c1f a07e  127.0.0.1:7171
-zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1f a07e  127.0.0.1:7171
+NAME           STATE      φ  INC     RTT  HEARD  BEHIND  DIGEST    ADDRESS
+beta *         alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
+gamma          suspect  5.1    3  0.5 ms  2.9 s      12  9c1fa07e  127.0.0.1:7171
+zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
 ";
     let err = "gamma is suspected by beta and al\\u{1b}[2Jpha; down in 1.8 s unless it answers.\n";
     assert_eq!(world.chinwag(&["members"]).await, ran(0, out, err));
@@ -296,9 +296,9 @@ async fn members_show_the_address_in_use_and_trouble_elsewhere() {
     };
     let world = World::of(move |_| Says::yes(&members));
     let out = "\
-NAME    STATE  HEALTH     φ  INC  RTT  HEARD  BEHIND  DIGEST     ADDRESS
-beta *  alive             –    1    –      –       –  9c1f a07e  127.0.0.1:7171
-cy      alive  disk full  –    1    –      –       –  9c1f a07e  192.168.1.5:7171
+NAME    STATE  HEALTH     φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
+beta *  alive             –    1    –      –       –  9c1fa07e  127.0.0.1:7171
+cy      alive  disk full  –    1    –      –       –  9c1fa07e  192.168.1.5:7171
 ";
     assert_eq!(world.chinwag(&["members"]).await, ran(0, out, &format!("! {offline}\n")));
 }
@@ -323,8 +323,8 @@ async fn members_are_chosen_by_state_and_tag() {
     };
     let world = World::of(move |_| Says::yes(&members));
     let out = "\
-NAME   STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST     ADDRESS         TAGS
-gamma  down   –    1    –      –       –  9c1f a07e  127.0.0.1:7171  role=db x=\\u{1b}[2J
+NAME   STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS         TAGS
+gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role=db x=\\u{1b}[2J
 ";
     assert_eq!(world.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, ran(0, out, ""));
     let both = world.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;

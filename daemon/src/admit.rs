@@ -1,9 +1,12 @@
 //! The daemon's admission decisions: verifies grants, refuses evicted nodes, and redeems invites.
 
 use crate::clock;
+use crate::events::EventLog;
 use crate::lock;
 use crate::network::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use crate::observe::Row;
 use crate::storage::{Offer, Redeemed, Shown, Storage};
+use chinwag_api::event::Level;
 use chinwag_base::{
     Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
 };
@@ -19,12 +22,19 @@ pub(crate) struct Door {
     grant: Grant,
     roll: Arc<Mutex<Roll>>,
     storage: Storage,
+    log: EventLog,
 }
 
 impl Door {
-    pub(crate) fn new(keypair: Keypair, grant: Grant, notices: &[Arc<Notice>], storage: Storage) -> Self {
+    pub(crate) fn new(
+        keypair: Keypair,
+        grant: Grant,
+        notices: &[Arc<Notice>],
+        storage: Storage,
+        log: EventLog,
+    ) -> Self {
         let roll = Arc::new(Mutex::new(Roll::recovered(grant.overlay(), notices)));
-        Door { keypair, grant, roll, storage }
+        Door { keypair, grant, roll, storage, log }
     }
 
     /// Decides by this roll from now on.
@@ -100,7 +110,7 @@ impl Admission for Door {
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a
             // second key use it.
             let redeemed = door.storage.redeem(shown, door.now()).await.map_err(|why| {
-                tracing::error!(target: "chinwag", event = "storage.failed", why);
+                door.log.emit(Row::new(Level::Error, "storage.failed").with("why", why));
                 RefusalReason::Busy
             })?;
             match redeemed {

@@ -108,6 +108,9 @@ pub struct DaemonArgs {
     /// Accept `POST /v1/lab/cut`, which cuts this daemon off from others
     #[arg(long, hide = true)]
     pub lab: bool,
+    /// Put values and generations into the log, for tests that check a history. Never use it with real data
+    #[arg(long, hide = true)]
+    pub log_private: bool,
 }
 
 /// How fast failures are detected, and how patient the detector is.
@@ -330,6 +333,8 @@ pub struct Config {
     pub runtime_dir: Option<PathBuf>,
     /// Whether the API may cut the daemon off from other members. Only the daemons of a lab allow it.
     pub lab: bool,
+    /// Whether events have values and generations. For tests only.
+    pub log_private: bool,
 }
 
 impl Config {
@@ -359,6 +364,7 @@ impl Config {
             checkpoint_every: gossip.checkpoint_rows,
             runtime_dir: None,
             lab: false,
+            log_private: false,
         }
     }
 
@@ -409,6 +415,7 @@ impl Config {
                 .unwrap_or(default.checkpoint_every),
             runtime_dir: Some(Runtime::of_user().path().to_owned()),
             lab: args.lab,
+            log_private: args.log_private,
             ..default
         };
         let logging = Logging {

@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::discovery::{self, Lan};
 use crate::driver::{Command, Ending, Stopped};
 use crate::engine::{Engine, Unanswered};
+use crate::events::EventLog;
 use crate::health::{self, Standing, Trouble};
 use crate::history::History;
 use crate::home::{Home, Papers};
@@ -13,8 +14,10 @@ use crate::http;
 use crate::join::enter;
 use crate::listeners::{Listeners, Reader};
 use crate::lock;
+use crate::observe::Row;
 use crate::storage::Offer;
 use crate::{snapshots, unattended};
+use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX, GENERATION_RAISES_MAX, TAGS_MAX};
@@ -57,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) name: Name,
     pub(crate) started: Moment,
     pub(crate) listeners: Listeners,
+    pub(crate) log: EventLog,
     pub(crate) history: History,
     /// Held while an overlay is founded or joined, so that it happens once at a time.
     pub(crate) entering: tokio::sync::Mutex<()>,
@@ -108,8 +112,9 @@ impl Daemon {
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let name = claim.as_ref().map_or_else(|| config.name.clone(), |c| c.name().clone());
         let listeners = Listeners::new(rand::random());
+        let log = EventLog::open(listeners.clone(), home.events_path());
         // Before anything can happen.
-        let hook = config.on_member.clone().map(|command| (command, listeners.events()));
+        let hook = config.on_member.clone().map(|command| (command, listeners.events(Level::Info)));
         let (stop, _) = watch::channel(None);
         let (addresses, _) = watch::channel(Vec::new());
         if let Some(path) = &config.invite_to {
@@ -119,13 +124,13 @@ impl Daemon {
             unattended::found(&home, overlay)?;
         }
         let seed = match &config.join {
-            Some(join) => enter(&home, join).await?,
+            Some(join) => enter(&home, join, &log).await?,
             None => None,
         };
         let me = home.keypair(clock::entropy)?.id();
-        let history = History::open(home.history_path(), me, clock::wall());
+        let history = History::open(home.history_path(), me, clock::wall(), log.clone());
         let engine =
-            Engine::start(&home, &config, &name, seed, listeners.clone(), history.clone(), addresses.clone())
+            Engine::start(&home, &config, &name, seed, log.clone(), history.clone(), addresses.clone())
                 .await?;
         let socket = match claim.as_ref().map(|claim| http::bind(claim.socket())).transpose() {
             Ok(socket) => socket,
@@ -142,6 +147,7 @@ impl Daemon {
             name,
             started: clock::now(),
             listeners,
+            log,
             history,
             entering: tokio::sync::Mutex::new(()),
             checking: Arc::default(),
@@ -159,7 +165,7 @@ impl Daemon {
         });
         let mut tasks = tasks(&shared, socket);
         if let Some((command, events)) = hook {
-            tasks.push(tokio::spawn(hook::run(command, shared.name.to_string(), events)));
+            tasks.push(tokio::spawn(hook::run(command, shared.name.to_string(), events, shared.log.clone())));
         }
         Ok(Handle { tasks, shared })
     }
@@ -172,6 +178,7 @@ fn tasks(shared: &Arc<Shared>, socket: Option<UnixListener>) -> Vec<JoinHandle<(
         tokio::spawn(health::watch(shared.clone())),
         tokio::spawn(health::spread(shared.clone())),
         tokio::spawn(shared.history.clone().keep()),
+        tokio::spawn(shared.log.clone().keep()),
     ];
     if let Some(socket) = socket {
         tasks.push(tokio::spawn(http::serve(shared.clone(), socket)));
@@ -194,6 +201,11 @@ impl Handle {
     /// The member's name; it has a suffix if another daemon of this machine had the one that was asked for.
     pub fn name(&self) -> &Name {
         &self.shared.name
+    }
+
+    /// The path for events of the process.
+    pub(crate) fn log(&self) -> &EventLog {
+        &self.shared.log
     }
 
     /// Stores the name for starts without a flag.
@@ -313,7 +325,7 @@ impl Handle {
 
     /// The events of the node from now on, as `GET /v1/events` has them.
     pub fn events(&self) -> Reader {
-        self.shared.listeners.events()
+        self.shared.listeners.events(Level::Trace)
     }
 
     /// The changes that become visible from now on, as `GET /v1/watch` has them.
@@ -403,6 +415,8 @@ impl Handle {
             left = Some(engine.keypair.id());
         }
         self.shared.history.save();
+        self.shared.log.emit(Row::new(Level::Info, "daemon.stopped"));
+        self.shared.log.save();
         let archived = left.map_or(Ok(()), |id| self.shared.home.archive(id));
         // An API connection that is still open keeps `shared`, but neither the name nor the home.
         lock(&self.shared.claim).take();
@@ -497,11 +511,11 @@ impl Shared {
             old.end(Ending::Stop).await;
         }
         self.addresses.send_replace(Vec::new());
-        let (listeners, history) = (self.listeners.clone(), self.history.clone());
+        let (log, history) = (self.log.clone(), self.history.clone());
         let addresses = self.addresses.clone();
         let tags = self.all_tags();
         let config = Config { tags, ..self.config.clone() };
-        match Engine::start(&self.home, &config, &self.name, seed, listeners, history, addresses).await {
+        match Engine::start(&self.home, &config, &self.name, seed, log, history, addresses).await {
             Ok(engine) => {
                 *slot = Some(Arc::new(engine));
                 Ok(())
@@ -548,7 +562,7 @@ impl Shared {
             return;
         }
         if let Err(error) = claim.publish(&entry) {
-            tracing::warn!(target: "chinwag", event = "runtime.unwritable", why = %error);
+            self.log.emit(Row::new(Level::Warn, "runtime.unwritable").with("why", error.to_string()));
             return;
         }
         if let Some(address) = entry.addresses.first() {
@@ -575,13 +589,18 @@ impl Shared {
                 claim.map_err(Failure::from).and_then(|claim| Ok((http::bind(claim.socket())?, claim)));
             match bound {
                 Ok((listener, claim)) => {
-                    tracing::info!(target: "chinwag", event = "runtime.moved", socket = %claim.socket().display());
+                    self.log.emit(
+                        Row::new(Level::Info, "runtime.moved")
+                            .with("socket", claim.socket().display().to_string()),
+                    );
                     *lock(&self.claim) = Some(claim);
                     lock(&self.published).take();
                     self.publish().await;
                     return listener;
                 }
-                Err(why) => tracing::debug!(target: "chinwag", event = "runtime.unwritable", %why),
+                Err(why) => {
+                    self.log.emit(Row::new(Level::Debug, "runtime.unwritable").with("why", why.to_string()))
+                }
             }
             sleep(DISCOVER_EVERY).await;
         }

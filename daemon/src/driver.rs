@@ -172,6 +172,7 @@ impl Driver {
                 lock(&self.gauges).sample(now);
                 self.recorder.look(now, clock::wall(), &self.node);
                 self.follow_replication(now);
+                self.observer.check_silence(now, clock::wall(), &self.node);
                 self.cancel_abandoned(now);
                 self.announce(now);
                 if self.ages.is_due(now) {
@@ -182,6 +183,7 @@ impl Driver {
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
             let deadline = self.turn.stop_by.map_or(deadline, |by| deadline.min(by));
             let deadline = self.resume_peers(now).map_or(deadline, |at| deadline.min(at));
+            let deadline = self.observer.next_deadline().map_or(deadline, |at| deadline.min(at));
             let ready = clock::now();
             self.note_stall(ready.since(began));
             // What is overdue already is work that goes on at once, and no pause of this process.
@@ -199,6 +201,7 @@ impl Driver {
                 self.handle(now, Input::Tick);
             }
             self.observer.follow(clock::wall, self.node.gossip());
+            self.observer.flush(now, clock::wall, &self.node);
             if self.turn.is_superseded {
                 return self.stop(Stopped::Superseded).await;
             }
@@ -237,6 +240,7 @@ impl Driver {
         if let Some(acknowledged) = &mut self.turn.acknowledged {
             acknowledged.store(self.node.gossip(), &self.storage);
         }
+        self.observer.close(clock::now(), clock::wall(), &self.node);
         if let Some((network, _)) = self.network {
             network.shutdown().await;
         }
@@ -413,6 +417,13 @@ impl Driver {
                     self.handle(now, Membership::Notices(vec![Arc::new(notice)]));
                 }
                 self.handle(now, Membership::DialFailed { peer, why: dial_failure(why) });
+            }
+            Happening::ListenerFailed(why) => {
+                self.observer.tell(
+                    clock::wall(),
+                    Row::new(Level::Warn, "listener.failed").with("why", why),
+                    None,
+                );
             }
             Happening::Listening(addresses) => {
                 self.addresses.send_replace(addresses.clone());
@@ -679,7 +690,7 @@ impl Driver {
         }
         let wall = clock::wall();
         self.recorder.event(wall, event);
-        self.observer.node_event(wall, event, self.node.gossip().replica());
+        self.observer.node_event(clock::now(), wall, event, &self.node);
     }
 
     fn send(&mut self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) {

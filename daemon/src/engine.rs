@@ -8,12 +8,12 @@ use crate::clock;
 use crate::config::{Config, Listen, PORT, ProfileName};
 use crate::doctor::span;
 use crate::driver::{Command, Driver, Ending, Stopped, Turn};
+use crate::events::EventLog;
 use crate::gauges::Gauges;
 use crate::health::{CHECK_DISK, Progress, Trouble};
 use crate::history::{History, Recorder};
 use crate::home::{Home, Papers};
 use crate::kad::{self, Records, Teller};
-use crate::listeners::Listeners;
 use crate::lock;
 use crate::members_file::{self, MembersWriter};
 use crate::nat::meeting::Meeting;
@@ -97,7 +97,7 @@ impl Engine {
         config: &Config,
         name: &Name,
         seed: Option<(NodeId, Vec<Address>)>,
-        listeners: Listeners,
+        log: EventLog,
         history: History,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
@@ -112,7 +112,7 @@ impl Engine {
         let Opened { store, generation } = opened;
         let held = records::open(&home.records_path())?;
 
-        let mut observer = Observer::new(keypair.id(), name.clone(), listeners);
+        let mut observer = Observer::new(keypair.id(), name.clone(), log.clone(), config.log_private);
         let members = match &papers {
             Some(papers) => stored_members(home, papers, &mut observer)?,
             None => StoredMembers::default(),
@@ -148,7 +148,7 @@ impl Engine {
             }
         };
         let verifier = Verifier::default();
-        let door = Door::new(keypair.clone(), grant.clone(), &members.notices, storage.clone());
+        let door = Door::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
         let network = match &papers {
             Some(_) => Some(listen(home, config, &keypair, &door, served, &verifier).await?),
             // Without an overlay there are no members that could connect.
@@ -161,6 +161,7 @@ impl Engine {
             let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
+        observer.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
         lock(&gauges).exposure =
             Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());

@@ -10,6 +10,8 @@ use crate::clock;
 use crate::daemon::Shared;
 use crate::doctor::{clocks, span};
 use crate::lock;
+use crate::observe::Row;
+use chinwag_api::event::Level;
 use chinwag_api::{Finding, Problem};
 use chinwag_base::limits::{DISK_LOOK_STUCK_MS, FREE_BYTES_MIN};
 use std::collections::BTreeMap;
@@ -198,10 +200,12 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
         if troubles.is_empty() != was_healthy {
             was_healthy = troubles.is_empty();
             if was_healthy {
-                tracing::info!(target: "chinwag", event = "daemon.healthy");
+                shared.log.emit(Row::new(Level::Info, "daemon.healthy"));
             } else {
                 let problems: Vec<&str> = troubles.iter().map(|trouble| trouble.message.as_str()).collect();
-                tracing::warn!(target: "chinwag", event = "daemon.unhealthy", problems = problems.join("; "));
+                shared
+                    .log
+                    .emit(Row::new(Level::Warn, "daemon.unhealthy").with("problems", problems.join("; ")));
             }
         }
         sleep(LOOK_EVERY).await;

@@ -8,7 +8,10 @@ mod file;
 mod ring;
 
 use crate::clock;
+use crate::events::EventLog;
 use crate::lock;
+use crate::observe::Row;
+use chinwag_api::event::Level;
 use chinwag_base::{Mark, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, What};
 use chinwag_gossip::Event as Gossip;
@@ -42,6 +45,7 @@ pub(crate) struct History {
 struct Shared {
     me: NodeId,
     path: PathBuf,
+    log: EventLog,
     ring: Mutex<Ring>,
     /// `rows_rev` of the file's head.
     written: Mutex<Option<u64>>,
@@ -50,9 +54,13 @@ struct Shared {
 impl History {
     /// The history of the daemon `me`, with what an earlier process has written to `path`. A file that can't be used is
     /// logged and replaced.
-    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime) -> Self {
+    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, log: EventLog) -> Self {
         let unreadable = |why: String| {
-            tracing::warn!(target: "chinwag", event = "history.unreadable", path = %path.display(), why);
+            log.emit(
+                Row::new(Level::Warn, "history.unreadable")
+                    .with("path", path.display().to_string())
+                    .with("why", why),
+            );
         };
         let mut ring = Ring::new(me, now.unix_ms(), now);
         match file::read(&path, me) {
@@ -64,7 +72,7 @@ impl History {
             }
             Err(why) => unreadable(why),
         }
-        let shared = Shared { me, path, ring: Mutex::new(ring), written: Mutex::default() };
+        let shared = Shared { me, path, log, ring: Mutex::new(ring), written: Mutex::default() };
         let history = History { shared: Arc::new(shared) };
         history.save();
         history
@@ -94,7 +102,9 @@ impl History {
         *written = match page.write(&self.shared.path) {
             Ok(()) => Some(rows_rev),
             Err(error) => {
-                tracing::debug!(target: "chinwag", event = "history.unwritten", why = %error);
+                self.shared
+                    .log
+                    .emit(Row::new(Level::Debug, "history.unwritten").with("why", error.to_string()));
                 None
             }
         };

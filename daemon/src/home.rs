@@ -12,6 +12,7 @@
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
 //! | `door.redb` | blobs received through the open door | 0600 |
+//! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
@@ -24,7 +25,8 @@
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
-//! `history` and `store.end` are written in place and never synced: they have checksums, and the daemon does without them.
+//! `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged parts are ignored, and the daemon does
+//! without them.
 
 use crate::lock;
 use crate::storage::journal_path;
@@ -382,6 +384,11 @@ impl Home {
     /// The path of the members and the roll.
     pub(crate) fn members_path(&self) -> PathBuf {
         self.dir.join("members")
+    }
+
+    /// The path of the latest events.
+    pub(crate) fn events_path(&self) -> PathBuf {
+        self.dir.join("events.jsonl")
     }
 
     /// The directory to which [`Home::archive`] moves the data of the member `id`.

@@ -5,9 +5,12 @@
 //! events. Events wait in a bounded queue; those that find it full are dropped and counted in the log, because the
 //! daemon never waits for a command.
 
+use crate::events::EventLog;
 use crate::launch::DETACHED_ENV;
 use crate::listeners::{Missed, Reader, Told};
+use crate::observe::Row;
 use chinwag_api::NodeEvent;
+use chinwag_api::event::Level;
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -19,7 +22,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The events that the command is run for.
-const EVENTS: [&str; 9] = [
+const EVENTS: &[&str] = &[
+    "member.joined",
     "member.alive",
     "member.suspect",
     "member.down",
@@ -49,7 +53,8 @@ const SAID_BYTES_MAX: u64 = 512;
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
 /// Runs `command` for every event of a member, until nothing more can happen.
-pub(crate) async fn run(command: String, name: String, mut events: Reader) {
+pub(crate) async fn run(command: String, name: String, mut events: Reader, log: EventLog) {
+    let log = &log;
     let (queue, waiting) = mpsc::channel(HOOK_QUEUE_MAX);
     let listen = async move {
         let (mut unsaid, mut said): (u64, Option<Instant>) = (0, None);
@@ -62,21 +67,21 @@ pub(crate) async fn run(command: String, name: String, mut events: Reader) {
             };
             unsaid += dropped;
             if unsaid > 0 && said.is_none_or(|said| said.elapsed() >= DROPS_TOLD_EVERY) {
-                tracing::warn!(target: "chinwag", event = "hook.dropped", dropped = unsaid);
+                log.emit(Row::new(Level::Warn, "hook.dropped").with("dropped", unsaid));
                 (unsaid, said) = (0, Some(Instant::now()));
             }
         }
     };
-    tokio::join!(listen, work(command, name, waiting));
+    tokio::join!(listen, work(command, name, waiting, log));
 }
 
-async fn work(command: String, name: String, mut waiting: mpsc::Receiver<Told>) {
+async fn work(command: String, name: String, mut waiting: mpsc::Receiver<Told>, log: &EventLog) {
     while let Some(told) = waiting.recv().await {
         let next = Instant::now() + Duration::from_millis(HOOK_SPACING_MS);
         let Ok(event) = serde_json::from_str(told.json()) else { continue };
         let why = once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
         if let Err(why) = why {
-            tracing::warn!(target: "chinwag", event = "hook.failed", of = event.event, why);
+            log.emit(Row::new(Level::Warn, "hook.failed").with("of", event.event).with("why", why));
         }
         sleep_until(next).await;
     }
@@ -178,7 +183,6 @@ async fn converse(child: &mut Child, event: &str) -> Result<(), String> {
 mod tests {
     use super::*;
     use crate::listeners::Listeners;
-    use chinwag_api::event::Level;
     use serde_json::Map;
     use tokio::time::sleep;
 
@@ -264,13 +268,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("said");
         let listeners = Listeners::new(1);
-        let events = listeners.events();
+        let events = listeners.events(Level::Info);
         let command = format!("echo $CHINWAG_MEMBER >> {}", file.display());
-        let hook = tokio::spawn(run(command, "alpha".into(), events));
+        let hook = tokio::spawn(run(command, "alpha".into(), events, EventLog::in_memory()));
         let begun = Instant::now();
         for n in 0..5 {
             for name in ["write.applied", "member.alive"] {
-                listeners.tell(&event(name, &format!("m{n}")), None);
+                listeners.tell(Level::Info, &Told::of_event(&event(name, &format!("m{n}"))));
             }
         }
         drop(listeners);
@@ -284,15 +288,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (gate, file) = (dir.path().join("gate"), dir.path().join("said"));
         let listeners = Listeners::new(1);
-        let events = listeners.events();
+        let events = listeners.events(Level::Info);
         let command = format!(
             "while [ ! -e {} ]; do sleep 0.01; done; echo $CHINWAG_MEMBER >> {}",
             gate.display(),
             file.display()
         );
-        let hook = tokio::spawn(run(command, "alpha".into(), events));
+        let hook = tokio::spawn(run(command, "alpha".into(), events, EventLog::in_memory()));
         for n in 0..HOOK_QUEUE_MAX * 2 {
-            listeners.tell(&event("member.alive", &format!("m{n}")), None);
+            listeners.tell(Level::Info, &Told::of_event(&event("member.alive", &format!("m{n}"))));
         }
         drop(listeners);
         // All events have arrived before the first command ends.

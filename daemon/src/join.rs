@@ -2,10 +2,13 @@
 
 use crate::clock;
 use crate::config::{JoinBy, parse_invite};
+use crate::events::EventLog;
 use crate::home::{Home, Papers};
 use crate::network::admission::RefusalReason;
 use crate::network::{DialFailure, RedeemError, Redeemed, identify, redeem};
+use crate::observe::Row;
 use crate::storage;
+use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
 use std::collections::BTreeSet;
@@ -25,7 +28,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the invite is of another overlay than the home, or is not redeemed, or if the home has keys but no overlay. A file is
 /// judged later, since it may change.
-pub(crate) async fn enter(home: &Home, join: &JoinBy) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
+pub(crate) async fn enter(
+    home: &Home,
+    join: &JoinBy,
+    log: &EventLog,
+) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
     if let Some(papers) = home.papers()? {
         return match join {
             JoinBy::Invite(invite) if !invite.is_to(papers.overlay()) => {
@@ -36,7 +43,7 @@ pub(crate) async fn enter(home: &Home, join: &JoinBy) -> Result<Option<(NodeId, 
     }
     let invite = match join {
         JoinBy::Invite(invite) => invite.clone(),
-        JoinBy::File(path) => wait_for_invite(path).await?,
+        JoinBy::File(path) => wait_for_invite(path, log).await?,
     };
     let keys = storage::live_keys(&home.store_path())?;
     if keys > 0 {
@@ -47,8 +54,8 @@ pub(crate) async fn enter(home: &Home, join: &JoinBy) -> Result<Option<(NodeId, 
     Ok(Some((inviter, invite.addresses)))
 }
 
-async fn wait_for_invite(path: &Path) -> Result<Invite, Failure> {
-    tracing::info!(target: "chinwag", event = "join.waiting", file = %path.display());
+async fn wait_for_invite(path: &Path, log: &EventLog) -> Result<Invite, Failure> {
+    log.emit(Row::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
     loop {
         match text_file::read(path) {
             // Without a last newline, the file is complete if it parses: an invite has a checksum.

@@ -31,6 +31,7 @@ pub mod doctor;
 mod driver;
 mod effect;
 mod engine;
+mod events;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gauges;

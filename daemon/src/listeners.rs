@@ -7,7 +7,7 @@
 //! after it, if that part of the ring is still kept; else it starts over.
 
 use crate::lock;
-use chinwag_api::event::{CHANGE, EVENT, Position};
+use chinwag_api::event::{CHANGE, EVENT, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
@@ -56,6 +56,10 @@ impl Told {
             Ok(change) => encode(CHANGE, &Change { position: None, ..change }, None).into(),
             Err(_) => self.frame(),
         }
+    }
+
+    pub(crate) fn of_event(event: &NodeEvent) -> Self {
+        Told::new(&event.event, encode(EVENT, event, None))
     }
 
     fn of_change(change: &Change) -> Self {
@@ -211,7 +215,8 @@ impl Reader {
 pub(crate) struct Listeners {
     life: u64,
     changes: Ring,
-    events: Ring,
+    /// For each level the events from that level up, so that debug events don't make a reader of others fall behind.
+    events: [Ring; Level::ALL.len()],
 }
 
 /// Where a watcher that comes back reads on, or why it must start over.
@@ -223,22 +228,22 @@ impl Listeners {
         Listeners {
             life,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
-            events: Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX),
+            events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
         }
     }
 
-    /// Tells of an event, and of the changes that it made visible.
-    pub(crate) fn tell(&self, event: &NodeEvent, changes: impl IntoIterator<Item = Change>) {
-        self.tell_changes(changes);
-        // Events are kept for present readers only: a client that comes back does not ask for earlier ones.
-        if self.events.has_readers() {
-            self.events.push(|_| Item::Encoded(Told::new(&event.event, encode(EVENT, event, None))));
-        } else {
-            self.events.clear();
+    /// Publishes an event of this level to its present readers. Only [`EventLog`](crate::events::EventLog) calls it.
+    pub(crate) fn tell(&self, level: Level, event: &Told) {
+        for ring in &self.events[..=level as usize] {
+            if ring.has_readers() {
+                ring.push(|_| Item::Encoded(event.clone()));
+            } else {
+                ring.clear();
+            }
         }
     }
 
-    /// Publishes changes without their event.
+    /// Publishes changes.
     pub(crate) fn tell_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
@@ -252,13 +257,14 @@ impl Listeners {
         }
     }
 
-    pub(crate) fn has_event_readers(&self) -> bool {
-        self.events.has_readers()
+    /// Whether an event of this level has a reader.
+    pub(crate) fn has_event_readers(&self, level: Level) -> bool {
+        self.events[..=level as usize].iter().any(Ring::has_readers)
     }
 
-    /// Events from here on.
-    pub(crate) fn events(&self) -> Reader {
-        self.events.read()
+    /// Events of this level and above, from here on.
+    pub(crate) fn events(&self, level: Level) -> Reader {
+        self.events[level as usize].read()
     }
 
     /// Changes from here on.
@@ -300,7 +306,6 @@ impl Listeners {
 mod tests {
     use super::*;
     use chinwag_api::What;
-    use chinwag_api::event::Level;
 
     fn event() -> NodeEvent {
         let fields = serde_json::Map::new();
@@ -320,9 +325,10 @@ mod tests {
             beside: Vec::new(),
             position: None,
         };
-        listeners.tell(&event(), Some(change));
+        listeners.tell_changes(Some(change));
+        listeners.tell(Level::Info, &Told::of_event(&event()));
         // An event without a change has no position.
-        listeners.tell(&event(), None);
+        listeners.tell(Level::Info, &Told::of_event(&event()));
     }
 
     /// What a reader finds now: values, and how many it has missed.
@@ -385,7 +391,7 @@ mod tests {
         let mut watchers = Vec::new();
         let large = "v".repeat(64 * 1024);
         for _ in 0..1_000 {
-            watchers.push((listeners.changes(), listeners.events()));
+            watchers.push((listeners.changes(), listeners.events(Level::Trace)));
             tell(&listeners, &large);
         }
         let (kept, bytes) = {
@@ -405,7 +411,7 @@ mod tests {
     async fn events_are_kept_as_long_as_they_have_a_reader() {
         let listeners = Listeners::new(7);
         tell(&listeners, "a");
-        let mut events = listeners.events();
+        let mut events = listeners.events(Level::Trace);
         tell(&listeners, "b");
         assert_eq!(events.next().await.unwrap().unwrap().subject(), "write.applied");
         assert_eq!(
@@ -415,7 +421,7 @@ mod tests {
         assert_eq!(events.try_next(), None);
         let waiting = tokio::spawn(async move { (events.next().await.is_some(), events.next().await) });
         tokio::task::yield_now().await;
-        listeners.tell(&event(), None);
+        listeners.tell(Level::Info, &Told::of_event(&event()));
         drop(listeners);
         assert_eq!(waiting.await.unwrap(), (true, None), "and end with the daemon");
     }

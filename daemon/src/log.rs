@@ -1,17 +1,22 @@
-//! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma by=alpha phi=1.2`, or JSON objects.
+//! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
 //!
 //! It goes to standard error. For a daemon in the background that is a file, which is kept small: a full one is copied to
 //! `chinwagd.log.1` and emptied. It is not renamed, because then a panic's message would go to the old file.
 
+mod line;
+
+pub use line::{Style, line};
+
 use crate::clock;
 use crate::config::{LogFormat, Logging};
-use chinwag_api::{Failure, Kind};
-use chinwag_base::Digest;
-use chinwag_base::key::printable;
+use crate::events::backlog;
+use crate::home::Home;
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind, NodeEvent};
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -32,14 +37,12 @@ const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Full log files that are kept, so that a log takes 32 MiB at most.
 const OLD_FILES_MAX: u32 = 3;
 
-/// Hexadecimal digits of a value's name: 64 bits.
-const NAME_DIGITS: usize = 16;
-
-/// The name of a replicated value in the log, which never shows the value.
-pub fn name_of(value: &chinwag_base::Value) -> String {
-    let mut name = Digest::of("chinwag value in a log", value.as_bytes()).to_string();
-    name.truncate(NAME_DIGITS);
-    name
+/// The events from `info` up that daemons have kept in the data directory `data`, oldest first.
+///
+/// # Errors
+/// If their file can't be read.
+pub fn kept_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
+    backlog::read(&Home::peek(data).events_path())
 }
 
 /// Writes the lines that still wait when it is dropped.
@@ -93,7 +96,7 @@ pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard,
         .with_writer(writer)
         // It would report a failure on the very stream that failed, and panic.
         .log_internal_errors(false)
-        .event_format(logging.format);
+        .event_format(Lines::new(logging.format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
     Ok(Guard { writer: guard, refilter: Box::new(move |filter| handle.reload(filter)) })
@@ -157,7 +160,26 @@ fn rotate(path: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(0)
 }
 
-impl<S, N> FormatEvent<S, N> for LogFormat
+/// The form of the log's lines.
+enum Lines {
+    Json,
+    Text(Style),
+}
+
+impl Lines {
+    fn new(format: LogFormat) -> Self {
+        let is_terminal = io::stderr().is_terminal();
+        let wants_color = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        match format {
+            LogFormat::Json => Lines::Json,
+            LogFormat::Text => {
+                Lines::Text(Style { local_time: is_terminal, color: is_terminal && wants_color })
+            }
+        }
+    }
+}
+
+impl<S, N> FormatEvent<S, N> for Lines
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -165,26 +187,21 @@ where
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let mut parts = Parts::default();
         event.record(&mut parts);
-        let at = clock::wall().unix_ms();
-        let level = event.metadata().level();
-        let name = parts.event.unwrap_or_else(|| event.metadata().target().to_owned());
+        let event = NodeEvent {
+            at_unix_ms: parts.at_unix_ms.unwrap_or_else(|| clock::wall().unix_ms()),
+            level: match *event.metadata().level() {
+                tracing::Level::TRACE => Level::Trace,
+                tracing::Level::DEBUG => Level::Debug,
+                tracing::Level::INFO => Level::Info,
+                tracing::Level::WARN => Level::Warn,
+                tracing::Level::ERROR => Level::Error,
+            },
+            event: parts.event.unwrap_or_else(|| event.metadata().target().to_owned()),
+            fields: parts.fields,
+        };
         match self {
-            LogFormat::Json => {
-                let row = json!({
-                    "at_unix_ms": at,
-                    "level": level.as_str().to_lowercase(),
-                    "event": name,
-                    "fields": parts.fields,
-                });
-                writeln!(out, "{row}")
-            }
-            LogFormat::Text => {
-                write!(out, "{} {level:<5} {name}", date_and_time(at))?;
-                for (field, value) in &parts.fields {
-                    write!(out, " {field}={}", text(value))?;
-                }
-                out.write_char('\n')
-            }
+            Lines::Json => writeln!(out, "{}", json!(event)),
+            Lines::Text(style) => writeln!(out, "{}", line(&event, *style)),
         }
     }
 }
@@ -193,6 +210,7 @@ where
 #[derive(Default)]
 struct Parts {
     event: Option<String>,
+    at_unix_ms: Option<u64>,
     fields: Map<String, Value>,
 }
 
@@ -206,7 +224,11 @@ impl Visit for Parts {
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.fields.insert(field.name().to_owned(), value.into());
+        if field.name() == "at_unix_ms" {
+            self.at_unix_ms = Some(value);
+        } else {
+            self.fields.insert(field.name().to_owned(), value.into());
+        }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
@@ -220,37 +242,9 @@ impl Visit for Parts {
     }
 }
 
-/// A value as it stands in a line: quoted where it would run into the next field, and never with a character that
-/// steers a terminal.
-fn text(value: &Value) -> String {
-    match value {
-        Value::String(s) if !s.is_empty() && !s.contains([' ', '"', '=']) => printable(s).into_owned(),
-        Value::String(s) => format!("\"{}\"", printable(&s.replace('"', "\\\""))),
-        other => other.to_string(),
-    }
-}
-
-/// RFC 3339 with milliseconds, in UTC.
-fn date_and_time(unix_ms: u64) -> String {
-    let at = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    format!("{:.3}", at.unwrap_or(jiff::Timestamp::MAX))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn values_stay_on_their_line() {
-        assert_eq!(text(&json!("plain")), "plain");
-        assert_eq!(text(&json!("two words")), "\"two words\"");
-        assert_eq!(text(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");
-        assert_eq!(text(&json!("")), "\"\"");
-        assert_eq!(text(&json!(7)), "7");
-        assert_eq!(date_and_time(1_700_000_001_234), "2023-11-14T22:13:21.234Z");
-        assert_eq!(date_and_time(1_700_000_001_000), "2023-11-14T22:13:21.000Z");
-        assert!(date_and_time(u64::MAX).starts_with("9999-12-"));
-    }
 
     #[test]
     fn a_log_file_stays_small_and_the_newest_lines_stay() {

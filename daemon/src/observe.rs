@@ -2,58 +2,57 @@
 //!
 //! There is no other source for them. The names of events and fields are stable, and the same in the log and the API.
 
+mod absences;
+mod row;
+mod throttle;
+mod writes;
+
+pub(crate) use row::Row;
+
+use crate::effect::op;
+use crate::events::EventLog;
 use crate::latest::Latest;
-use crate::listeners::Listeners;
 use crate::names::Names;
 use crate::storage::replaced::file_name;
+use absences::Absences;
 use chinwag_api::event::Level;
-use chinwag_api::{Bytes, CellKind, Change, Count, NodeEvent, TracePath, What, Writes};
+use chinwag_api::{Bytes, CellKind, Change, Count, TracePath, What, Writes};
 use chinwag_base::limits::CHANGE_WAS_BYTES_MAX;
-use chinwag_base::{Key, Name, NodeId, WallTime};
+use chinwag_base::{Incarnation, Key, Moment, Name, NodeId, WallTime};
 use chinwag_crdt::{Kind, Read, Replica};
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
+use writes::WriteLog;
 
 /// Turns events into rows, logs them and hands them on.
 #[derive(Debug)]
 pub(crate) struct Observer {
     names: Names,
-    listeners: Listeners,
+    log: EventLog,
     latest: Latest,
-    /// Recent warnings by name: a peer must not be able to fill the log.
-    warnings: BTreeMap<&'static str, Warnings>,
-    /// How often each event has happened, logged or not.
-    counts: BTreeMap<&'static str, u64>,
+    absences: Absences,
+    writes: WriteLog,
+    /// Whether events have values and generations, which the checkers of tests need. A generation would help to guess a short
+    /// value from two digests.
+    is_private: bool,
 }
-
-/// Warnings of one name within the present second.
-#[derive(Debug, Default)]
-struct Warnings {
-    since: WallTime,
-    count: u64,
-    unsaid: u64,
-}
-
-/// Warnings of one name that are logged within a second. The next one has the number of those that were not.
-const WARNINGS_PER_SECOND: u64 = 5;
 
 const WRITE_APPLIED: &str = "write.applied";
 
 impl Observer {
-    pub(crate) fn new(me: NodeId, name: Name, listeners: Listeners) -> Self {
+    pub(crate) fn new(me: NodeId, name: Name, log: EventLog, is_private: bool) -> Self {
         let mut names = Names::default();
         names.insert(me, &name);
-        Observer {
-            names,
-            listeners,
-            latest: Latest::default(),
-            warnings: BTreeMap::new(),
-            counts: BTreeMap::new(),
-        }
+        let (latest, absences, writes) = (Latest::default(), Absences::default(), WriteLog::new(log.clone()));
+        Observer { names, log, latest, absences, writes, is_private }
+    }
+
+    /// Notes the members that a starting node remembers: they aren't new when they appear.
+    pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
+        self.absences = Absences::new(now, membership);
     }
 
     /// Learns a name from the address book.
@@ -84,31 +83,79 @@ impl Observer {
 
     /// How often each event has happened since the start.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.counts.iter().map(|(event, count)| (*event, *count))
+        self.log.counts().into_iter()
     }
 
-    /// Logs and publishes an event of the node, whose replicated state is `replica`.
-    pub(crate) fn node_event(&mut self, at: WallTime, event: &Event, replica: &Replica) {
-        if let Event::Membership(Membership::Alive { id, name, .. }) = event {
-            self.knows(*id, name);
-        }
-        if let Event::Gossip(Gossip::Applied { change, path, age_ms }) = event {
-            let changes = self.changes(at, change, *path, *age_ms, replica);
-            if let Some(dot) = change.dot {
-                changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
+    /// Logs and publishes an event of the node.
+    pub(crate) fn node_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
+        let replica = node.gossip().replica();
+        match event {
+            Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
+                let changes = self.changes(at, change, *path, *age_ms, replica);
+                if let Some(dot) = change.dot {
+                    changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
+                }
+                self.log.listeners().tell_changes(changes);
+                // The row takes longer to build than the write takes to apply.
+                if self.log.is_read(Level::Debug) {
+                    self.log.emit_at(at, self.row(event));
+                } else {
+                    self.log.count(WRITE_APPLIED);
+                }
+                self.writes.applied((now, at), change, (*path, *age_ms), replica, &self.names);
             }
-            // The row takes longer to build than the write takes to apply.
-            if !is_logged(level_of_write(*path)) && !self.listeners.has_event_readers() {
-                *self.counts.entry(WRITE_APPLIED).or_default() += 1;
-                return self.listeners.tell_changes(changes);
+            Event::Gossip(gossip) => {
+                if matches!(gossip, Gossip::CaughtUp { .. } | Gossip::Converged { .. }) {
+                    self.log_heard_again(now, at, node);
+                }
+                let row = match gossip {
+                    Gossip::Replaced { .. } => self.row(event).with("file", file_name(at)),
+                    Gossip::Converged { .. } => self.row(event).with_after("of", "keys", replica.len()),
+                    _ => self.row(event),
+                };
+                self.writes.event((now, at), gossip, row, replica, &self.names);
             }
-            return self.tell(at, self.row(event), changes);
+            Event::Membership(membership) => {
+                if let Membership::Alive { id, name, .. } = membership {
+                    self.knows(*id, name);
+                }
+                let row = self.row(event);
+                let row = self.absences.describe(now, membership, row, node.membership(), &self.names);
+                self.log.emit_at(at, row);
+            }
+            Event::Dht(_) | Event::FrameRefused { .. } => self.log.emit_at(at, self.row(event)),
         }
-        let row = match event {
-            Event::Gossip(Gossip::Replaced { .. }) => self.row(event).with("file", file_name(at)),
-            _ => self.row(event),
-        };
-        self.tell(at, row, None);
+        if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
+            self.absences.has_met_overlay(node.membership());
+        }
+    }
+
+    /// Logs the members that are silent without a verdict, or no longer. Call it once a second.
+    pub(crate) fn check_silence(&mut self, now: Moment, at: WallTime, node: &Node) {
+        self.log_heard_again(now, at, node);
+        let rows = self.absences.newly_unreachable(now, node.membership(), &self.names);
+        rows.into_iter().for_each(|row| self.log.emit_at(at, row));
+    }
+
+    fn log_heard_again(&mut self, now: Moment, at: WallTime, node: &Node) {
+        let rows = self.absences.heard_again(now, node.membership(), &self.names);
+        rows.into_iter().for_each(|row| self.log.emit_at(at, row));
+    }
+
+    /// Logs the lines that were held back and are due. Call it after the node's outputs, and at [`Observer::next_deadline`].
+    pub(crate) fn flush(&mut self, now: Moment, at: impl FnOnce() -> WallTime, node: &Node) {
+        if self.writes.is_due(now) {
+            self.writes.flush((now, at()), node.gossip().replica(), &self.names);
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.writes.next_deadline()
+    }
+
+    /// Logs all lines that were held back, because the node stops.
+    pub(crate) fn close(&mut self, now: Moment, at: WallTime, node: &Node) {
+        self.writes.close((now, at), node.gossip().replica(), &self.names);
     }
 
     /// Notes which of the latest changes have reached all members.
@@ -121,36 +168,10 @@ impl Observer {
         self.latest.list(limit, node.gossip(), self)
     }
 
-    /// Logs and publishes an event, also one from outside the node: of the network, the disk.
+    /// Logs and publishes an event from outside the node: of the network, the disk.
     pub(crate) fn tell(&mut self, at: WallTime, row: Row, changes: impl IntoIterator<Item = Change>) {
-        *self.counts.entry(row.event).or_default() += 1;
-        let Some(row) = self.within_reason(at, row) else { return };
-        log(&row);
-        let Row { level, event, fields } = row;
-        let event = NodeEvent { at_unix_ms: at.unix_ms(), level, event: event.to_owned(), fields };
-        self.listeners.tell(&event, changes);
-    }
-
-    /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
-    fn within_reason(&mut self, at: WallTime, row: Row) -> Option<Row> {
-        // A peer chooses its tags, and how often it changes them.
-        if row.level != Level::Warn && row.event != "member.tagged" {
-            return Some(row);
-        }
-        let seen = self.warnings.entry(row.event).or_default();
-        if at < seen.since || at >= seen.since.plus_ms(1_000) {
-            seen.since = at;
-            seen.count = 0;
-        }
-        seen.count += 1;
-        if seen.count > WARNINGS_PER_SECOND {
-            seen.unsaid += 1;
-            return None;
-        }
-        match std::mem::take(&mut seen.unsaid) {
-            0 => Some(row),
-            unsaid => Some(row.with("unsaid", unsaid)),
-        }
+        self.log.listeners().tell_changes(changes);
+        self.log.emit_at(at, row);
     }
 
     fn row(&self, event: &Event) -> Row {
@@ -197,34 +218,32 @@ impl Observer {
         }
     }
 
+    fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> Row {
+        Row::about(level, event, id, &self.names).with_some("inc", self.is_private.then(|| incarnation.get()))
+    }
+
     fn membership(&self, event: &Membership) -> Row {
         match event {
-            Membership::Alive { id, generation, incarnation, .. } => Row::new(Level::Info, "member.alive")
-                .with("name", self.name(id))
-                .with("inc", incarnation.get())
-                .with("generation", generation.to_string()),
+            Membership::Alive { id, generation, incarnation, .. } => {
+                let row = self.member(Level::Info, "member.alive", id, incarnation);
+                row.with_some("generation", self.is_private.then(|| generation.to_string()))
+            }
             Membership::Tagged { id, tags, .. } => {
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
                 Row::new(Level::Info, "member.tagged")
                     .with("name", self.name(id))
                     .with("tags", tags.join(" "))
             }
-            Membership::Suspect { id, incarnation, by, phi, .. } => Row::new(Level::Info, "member.suspect")
-                .with("name", self.name(id))
-                .with("by", self.name(by))
+            Membership::Suspect { id, incarnation, by, phi, .. } => self
+                .member(Level::Warn, "member.suspect", id, incarnation)
                 .with("phi", tenths(*phi))
-                .with("inc", incarnation.get()),
-            Membership::Down { id, incarnation, by, phi, unverified, .. } => {
-                Row::new(Level::Info, "member.down")
-                    .with("name", self.name(id))
-                    .with("by", self.name(by))
-                    .with("phi", tenths(*phi))
-                    .with("inc", incarnation.get())
-                    .with("unverified", *unverified)
-            }
-            Membership::Stopped { id, .. } => {
-                Row::new(Level::Info, "member.stopped").with("name", self.name(id))
-            }
+                .with("by", self.name(by)),
+            Membership::Down { id, incarnation, by, phi, unverified, .. } => self
+                .member(Level::Warn, "member.down", id, incarnation)
+                .with("phi", tenths(*phi))
+                .with("by", self.name(by))
+                .with_some("unverified", unverified.then_some(true)),
+            Membership::Stopped { id, .. } => Row::about(Level::Info, "member.stopped", id, &self.names),
             Membership::Granted { name, role, .. } => Row::new(Level::Info, "member.granted")
                 .with("name", name.to_string())
                 .with("role", role.to_string()),
@@ -238,7 +257,7 @@ impl Observer {
             Membership::SelfRefuted { incarnation } => {
                 Row::new(Level::Info, "self.refuted").with("inc", incarnation.get())
             }
-            Membership::SelfStalled { ms } => Row::new(Level::Info, "self.stalled").with("ms", *ms),
+            Membership::SelfStalled { ms } => Row::new(Level::Info, "self.stalled").with("lasted_ms", *ms),
             Membership::NameConflict { name, first, second } => Row::new(Level::Warn, "member.name_conflict")
                 .with("name", name.as_str())
                 .with("first", first.short())
@@ -260,22 +279,22 @@ impl Observer {
             Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
             Membership::Diverged { peer, digest } => Row::new(Level::Debug, "view.diverged")
                 .with("peer", self.name(peer))
-                .with("digest", digest.to_string()),
+                .with("digest", short(digest)),
         }
     }
 
     fn gossip(&self, event: &Gossip) -> Row {
         match event {
             Gossip::Applied { change, path, age_ms } => {
-                let level = level_of_write(*path);
                 let (path, from) = arrival(*path);
-                let row = Row::new(level, WRITE_APPLIED).with("key", change.key.to_string());
+                let row = Row::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
                 // A whole cell does not show which write removed something.
                 let row = match change.dot {
                     Some(dot) => row.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot)),
                     None => row,
                 };
-                let row = row.with("age_ms", *age_ms).with("path", json!(path)).with_effect(&change.what);
+                let row = row.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
+                let row = if self.is_private { row.with_effect(&change.what) } else { row };
                 match from {
                     Some(peer) => row.with("from", self.name(&peer)),
                     None => row,
@@ -288,37 +307,46 @@ impl Observer {
                     .with("equal", *equal)
                     .with("sent", *sent)
                     .with("received", *received)
-                    .with("ms", millis(after))
+                    .with("took_ms", millis(after))
             }
             Gossip::ExchangeAbandoned { peer, why } => Row::new(Level::Debug, "sync.abandoned")
                 .with("peer", self.name(peer))
                 .with("why", format!("{why:?}").to_lowercase()),
-            Gossip::Converged { digest, members, after } => Row::new(Level::Info, "converged")
-                .with("digest", digest.to_string())
-                .with("members", *members)
-                .with("ms", millis(after)),
             Gossip::Partial { digest, members, missing } => Row::new(Level::Info, "sync.partial")
                 .with("members", *members)
                 .with("of", members + missing.len())
-                .with("missing", missing.iter().map(|id| self.name(id)).collect::<Vec<_>>().join(","))
-                .with("digest", digest.to_string()),
+                .with_names("missing", missing, &self.names)
+                .with("digest", short(digest)),
             Gossip::Stuck { peer, they_lack, we_lack, after } => Row::new(Level::Warn, "sync.stuck")
                 .with("peer", self.name(peer))
                 .with("they_lack", *they_lack)
                 .with("we_lack", *we_lack)
-                .with("ms", millis(after)),
-            Gossip::Diverged { digest } => {
-                Row::new(Level::Debug, "diverged").with("digest", digest.to_string())
+                .with("lasted_ms", millis(after)),
+            Gossip::CatchUpBegan => Row::new(Level::Debug, "sync.began"),
+            Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
+                let level = if (*received, *sent) == (0, 0) { Level::Debug } else { Level::Info };
+                Row::new(level, "sync.done")
+                    .with_names("peer", peers, &self.names)
+                    .with("received", *received)
+                    .with("sent", *sent)
+                    .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
+                    .with("took_ms", millis(after))
             }
+            Gossip::Converged { digest, members, after } => Row::new(Level::Info, "converged")
+                .with("members", *members)
+                .with("of", *members)
+                .with("digest", short(digest))
+                .with("after_ms", millis(after)),
+            Gossip::Diverged { digest } => Row::new(Level::Debug, "diverged").with("digest", short(digest)),
             Gossip::Behind { peer, ops } => {
                 Row::new(Level::Debug, "behind").with("peer", self.name(peer)).with("ops", *ops)
             }
             Gossip::Corrupt { peer, ours, theirs } => Row::new(Level::Error, "state.corrupt")
                 .with("peer", self.name(peer))
-                .with("ours", ours.to_string())
-                .with("theirs", theirs.to_string()),
+                .with("ours", short(ours))
+                .with("theirs", short(theirs)),
             Gossip::ClockAhead { peer, ms } => {
-                Row::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ms", *ms)
+                Row::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
             }
             Gossip::EntryRefused { from, dot, why } => Row::new(Level::Warn, "entry.refused")
                 .with("peer", self.name(from))
@@ -335,7 +363,7 @@ impl Observer {
             Gossip::CellsDone { from, cells, after } => Row::new(Level::Info, "state.came")
                 .with("peer", self.name(from))
                 .with("cells", *cells)
-                .with("ms", millis(after)),
+                .with("took_ms", millis(after)),
             Gossip::CellsLost { keys } => {
                 let some: Vec<String> = keys.iter().take(16).map(|key| key.to_string()).collect();
                 Row::new(Level::Error, "cells.lost").with("count", keys.len()).with("keys", some.join(" "))
@@ -497,63 +525,9 @@ pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
     }
 }
 
-/// One row of the log.
-#[derive(Debug)]
-pub(crate) struct Row {
-    level: Level,
-    event: &'static str,
-    fields: Map<String, Value>,
-}
-
-impl Row {
-    pub(crate) fn new(level: Level, event: &'static str) -> Self {
-        Row { level, event, fields: Map::new() }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn fields(&self) -> &Map<String, Value> {
-        &self.fields
-    }
-
-    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
-        self.fields.insert(name.to_owned(), value.into());
-        self
-    }
-}
-
-/// Writes a row to `tracing`, under the target `chinwag`, with its fields as JSON. The log's own formatters take them apart
-/// again.
-fn log(row: &Row) {
-    // Levels of `tracing` are static, hence a macro.
-    macro_rules! at {
-        ($level:ident) => {
-            tracing::event!(target: "chinwag", tracing::Level::$level, event = row.event, fields = %json!(row.fields))
-        };
-    }
-    match row.level {
-        Level::Trace => at!(TRACE),
-        Level::Debug => at!(DEBUG),
-        Level::Info => at!(INFO),
-        Level::Warn => at!(WARN),
-        Level::Error => at!(ERROR),
-    }
-}
-
-/// Whether the log may want rows of this level.
-fn is_logged(level: Level) -> bool {
-    let level = match level {
-        Level::Trace => tracing::Level::TRACE,
-        Level::Debug => tracing::Level::DEBUG,
-        Level::Info => tracing::Level::INFO,
-        Level::Warn => tracing::Level::WARN,
-        Level::Error => tracing::Level::ERROR,
-    };
-    level <= tracing::level_filters::LevelFilter::current()
-}
-
-/// At `info` a write is one row at its origin; the other members log that they converged.
-fn level_of_write(path: Path) -> Level {
-    if path == Path::Local { Level::Info } else { Level::Debug }
+/// A digest as `status` and `members` show it.
+fn short(digest: &chinwag_base::Digest) -> String {
+    format!("{digest:#}")
 }
 
 /// A dot as text.
@@ -573,25 +547,4 @@ fn millis(d: &std::time::Duration) -> Value {
 mod mirror;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use chinwag_base::Keypair;
-
-    #[test]
-    fn a_flood_of_warnings_is_counted_and_not_logged() {
-        let listeners = Listeners::new(1);
-        let mut told = listeners.events();
-        let id = Keypair::from_secret([1; 32]).id();
-        let mut observer = Observer::new(id, "alpha".parse().unwrap(), listeners);
-        let at = WallTime::from_unix_ms(1_000_000);
-        let warn = || Row::new(Level::Warn, "grant.refused");
-        (0..100).for_each(|_| observer.tell(at, warn(), None));
-        observer.tell(at, Row::new(Level::Warn, "clock.ahead"), None);
-        observer.tell(at, Row::new(Level::Info, "member.alive"), None);
-        observer.tell(at.plus_ms(1_000), warn(), None);
-        let rows: Vec<_> = std::iter::from_fn(|| told.try_next()).map(Result::unwrap).collect();
-        assert_eq!(rows.len() as u64, WARNINGS_PER_SECOND + 3);
-        let last: NodeEvent = serde_json::from_str(rows.last().unwrap().json()).unwrap();
-        assert_eq!(last.fields["unsaid"], 95);
-    }
-}
+mod tests;

@@ -12,9 +12,11 @@ use crate::home::{Home, Papers};
 use crate::join::has_overlay;
 use crate::launch::{self, DETACHED_ENV, Launch};
 use crate::log;
+use crate::observe::Row;
 use crate::reaper;
 use crate::reload::Reload;
 use crate::service;
+use chinwag_api::event::Level;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::key::printable;
@@ -227,14 +229,13 @@ async fn announce(daemon: &Handle) {
     let overlay = daemon.overlay().await.ok().flatten();
     let overlay = overlay.map_or_else(|| "none".to_owned(), |papers| papers.name.to_string());
     let next = if overlay == "none" { "chinwag init NAME, or chinwag join TOKEN" } else { "chinwag status" };
-    tracing::info!(
-        target: "chinwag",
-        event = "daemon.started",
-        name = daemon.name().as_str(),
-        overlay,
-        version = env!("CARGO_PKG_VERSION"),
-        pid = std::process::id(),
-        next,
+    daemon.log().emit(
+        Row::new(Level::Info, "daemon.started")
+            .with("name", daemon.name().as_str())
+            .with("overlay", overlay)
+            .with("version", env!("CARGO_PKG_VERSION"))
+            .with("pid", std::process::id())
+            .with("next", next),
     );
 }
 

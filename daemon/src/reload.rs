@@ -6,7 +6,9 @@
 use crate::config::{Config, DaemonArgs, Logging};
 use crate::daemon::Handle;
 use crate::log;
+use crate::observe::Row;
 use chinwag_api::Failure;
+use chinwag_api::event::Level;
 
 /// The settings that a running daemon uses.
 pub(crate) struct Reload {
@@ -26,15 +28,19 @@ impl Reload {
         daemon.settings_read(read.as_ref().err());
         match read {
             Ok(waiting) => {
-                tracing::info!(target: "chinwag", event = "config.reloaded", log = self.logging.filter);
+                daemon
+                    .log()
+                    .emit(Row::new(Level::Info, "config.reloaded").with("log", self.logging.filter.as_str()));
                 if !waiting.is_empty() {
                     let settings = waiting.join(", ");
-                    tracing::warn!(target: "chinwag", event = "config.needs_restart", settings);
+                    daemon
+                        .log()
+                        .emit(Row::new(Level::Warn, "config.needs_restart").with("settings", settings));
                 }
             }
             Err(failure) => {
                 let why = failure.to_string();
-                tracing::error!(target: "chinwag", event = "config.refused", why);
+                daemon.log().emit(Row::new(Level::Error, "config.refused").with("why", why));
             }
         }
     }

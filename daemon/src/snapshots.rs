@@ -14,6 +14,8 @@ use crate::clock;
 use crate::daemon::Shared;
 use crate::health::free_bytes;
 use crate::http;
+use crate::observe::Row;
+use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Encoder, Verifier};
 use chinwag_api::{Failure, Kind, SnapshotTaken};
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
@@ -136,7 +138,7 @@ pub(crate) async fn keep(shared: Arc<Shared>) {
         next = clock::now() + EVERY;
         if let Err(failure) = take(&shared).await {
             let why = failure.to_string();
-            tracing::warn!(target: "chinwag", event = "snapshot.failed", why);
+            shared.log.emit(Row::new(Level::Warn, "snapshot.failed").with("why", why));
             next = clock::now() + RETRY_EVERY;
         }
     }
@@ -162,7 +164,12 @@ pub(crate) async fn take(shared: &Shared) -> Result<SnapshotTaken, Failure> {
     let taken = taken?;
     if !taken.unchanged {
         let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
-        tracing::info!(target: "chinwag", event = "snapshot.taken", name, keys, bytes);
+        shared.log.emit(
+            Row::new(Level::Info, "snapshot.taken")
+                .with("name", name.as_str())
+                .with("keys", keys)
+                .with("bytes", bytes),
+        );
     }
     Ok(taken)
 }

@@ -8,12 +8,15 @@ use crate::clock;
 use crate::config::{JoinBy, parse_invite};
 use crate::daemon::Shared;
 use crate::engine::Engine;
+use crate::events::EventLog;
 use crate::health::{Standing, Trouble};
 use crate::home::{Home, Papers, replace};
 use crate::http;
 use crate::join::has_overlay;
 use crate::network::identify;
+use crate::observe::Row;
 use crate::storage::Offer;
+use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
 use chinwag_base::{Invite, NodeId, OverlayName};
@@ -92,7 +95,11 @@ pub(crate) async fn keep_invite(daemon: Arc<Shared>, path: PathBuf) {
         }
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            tracing::warn!(target: "chinwag", event = "invite.unwritten", file = %path.display(), why);
+            daemon.log.emit(
+                Row::new(Level::Warn, "invite.unwritten")
+                    .with("file", path.display().to_string())
+                    .with("why", why.as_str()),
+            );
         }
         told = why;
         if timeout(patience, addresses.changed()).await.is_ok() {
@@ -114,7 +121,7 @@ pub(crate) async fn follow_invite(daemon: Arc<Shared>, join: JoinBy) {
     let mut follower = Follower::new(join);
     loop {
         if let Ok(engine) = daemon.running().await {
-            follower.look(&engine, &daemon.standing).await;
+            follower.look(&engine, &daemon.standing, &daemon.log).await;
         }
         sleep(FOLLOW_EVERY).await;
     }
@@ -141,7 +148,7 @@ impl Follower {
         Follower { join, text: String::new(), invite: None, inviter: None, again, pause }
     }
 
-    async fn look(&mut self, engine: &Engine, standing: &Standing) {
+    async fn look(&mut self, engine: &Engine, standing: &Standing, log: &EventLog) {
         let Some(papers) = &engine.papers else { return };
         if let Some(text) = self.changed() {
             (self.again, self.pause, self.inviter) = (Instant::now(), FOLLOW_EVERY, None);
@@ -150,7 +157,11 @@ impl Follower {
                 Ok(_) => standing.clear(UNUSABLE),
                 Err(failure) => {
                     let (invite, why) = (self.source(), failure.to_string());
-                    tracing::warn!(target: "chinwag", event = "invite.ignored", invite, why);
+                    log.emit(
+                        Row::new(Level::Warn, "invite.ignored")
+                            .with("invite", invite.as_str())
+                            .with("why", why),
+                    );
                     let message = format!("the invite in {invite} is ignored: {}", failure.message);
                     let hint = failure.tries.first().map_or("remove --join", String::as_str);
                     standing.report(Trouble::new(UNUSABLE, message, hint));

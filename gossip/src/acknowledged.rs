@@ -41,6 +41,11 @@ impl Acknowledged {
             || self.earlier(member, peer).is_some_and(|clock| clock.covers(dot))
     }
 
+    /// A member's clock at the end of its last connection.
+    pub(crate) fn parted(&self, member: NodeId) -> Option<&Clock> {
+        self.clocks.get(&member)
+    }
+
     /// Whether the clock of any member's last connection lacks a write.
     pub(crate) fn any_lacks(&self, dot: Dot) -> bool {
         self.clocks.iter().any(|(member, clock)| *member != dot.replica.node && !clock.covers(dot))

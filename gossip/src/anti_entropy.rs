@@ -182,6 +182,20 @@ impl AntiEntropy {
         }
     }
 
+    /// Whether an exchange with a peer has begun after `since`, and is complete.
+    pub(crate) fn has_met_since(&self, peer: NodeId, since: Moment) -> bool {
+        self.exchanges.has_met_since(peer, since)
+    }
+
+    /// Plans an exchange with each peer that hasn't had one since.
+    pub(crate) fn compare_all(&mut self, cx: &Context, state: &State, since: Moment) {
+        for peer in state.peers().keys() {
+            if !self.exchanges.has_met_since(*peer, since) {
+                self.exchanges.plan(*peer, cx.now());
+            }
+        }
+    }
+
     /// When the last exchange with a peer was completed.
     pub(crate) fn met(&self, peer: NodeId) -> Option<Moment> {
         self.exchanges.met(peer)

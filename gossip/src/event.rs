@@ -30,6 +30,23 @@ pub enum Event {
         /// Duration.
         after: Duration,
     },
+    /// A peer has connected, or an offline member has given a sign of life. [`Event::CaughtUp`] follows, and counts all entries that arrive by
+    /// [`Path::Synced`] or [`Path::Joined`] until then.
+    CatchUpBegan,
+    /// This node and the peers that have connected since [`Event::CatchUpBegan`] hold each other's writes, or have stopped making
+    /// progress.
+    CaughtUp {
+        /// The peers that have caught up; if none has, the peers that delivered the writes.
+        peers: Vec<NodeId>,
+        /// Writes that this node lacked and has fetched, from any peer.
+        received: u64,
+        /// Writes that this node held and a peer lacked, whichever member delivered them; the highest number among the peers.
+        sent: u64,
+        /// Whether whole cells were received.
+        by_cells: bool,
+        /// Duration.
+        after: Duration,
+    },
     /// An exchange, or the request for a chunk, was abandoned.
     ExchangeAbandoned {
         /// The peer.

@@ -34,6 +34,8 @@ struct Exchange {
 struct Past {
     /// When the last one was completed.
     met: Option<Moment>,
+    /// When that one began.
+    began: Option<Moment>,
     /// Consecutive exchanges that found a difference but delivered nothing.
     fruitless: u32,
 }
@@ -142,6 +144,11 @@ impl Exchanges {
         self.open.remove(&peer).is_some()
     }
 
+    /// Whether an exchange with a peer has begun after `since`, and is complete.
+    pub(crate) fn has_met_since(&self, peer: NodeId, since: Moment) -> bool {
+        self.past.get(&peer).is_some_and(|past| past.began > Some(since))
+    }
+
     /// When the last exchange with a peer was completed.
     pub(crate) fn met(&self, peer: NodeId) -> Option<Moment> {
         self.past.get(&peer)?.met
@@ -201,7 +208,7 @@ impl Exchanges {
     fn finish(&mut self, peer: NodeId, equal: bool, cx: &mut Context) -> Option<Exchange> {
         let exchange = self.open.remove(&peer)?;
         let past = self.past.entry(peer).or_default();
-        past.met = Some(cx.now());
+        (past.met, past.began) = (Some(cx.now()), Some(exchange.began));
         let is_worth_it = equal || exchange.received > 0;
         past.fruitless = if is_worth_it { 0 } else { past.fruitless.saturating_add(1) };
         let Exchange { sent, received, began, .. } = exchange;

@@ -4,6 +4,7 @@ use crate::acknowledged::Acknowledged;
 use crate::agreement::{Agreement, Convergence};
 use crate::anti_entropy::AntiEntropy;
 use crate::broadcast::{Broadcast, acknowledge};
+use crate::catch_up::CatchUp;
 use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
 use crate::context::Context;
@@ -36,6 +37,7 @@ pub struct Gossip {
     anti_entropy: AntiEntropy,
     agreement: Agreement,
     differences: Differences,
+    catch_up: CatchUp,
     traces: Traces,
     /// When this process started.
     began: Moment,
@@ -69,6 +71,7 @@ impl Gossip {
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),
             differences: Differences::new(now),
+            catch_up: CatchUp::default(),
             traces: Traces::default(),
             began: now,
             compared: (replica.clock_digest(), replica.digest()),
@@ -122,6 +125,7 @@ impl Core for Gossip {
             Input::PeerUp { peer, role } => {
                 if peer != cx.me().node {
                     state.connect(peer, Peer::new(role));
+                    self.catch_up.connected(cx, state, peer);
                     self.broadcast.connected(cx, state, peer);
                     self.anti_entropy.connected(cx, state, peer);
                 }
@@ -136,6 +140,7 @@ impl Core for Gossip {
             }
             Input::EndedGuests(guests) => state.members_mut().set_ended_guests(guests),
             Input::PeerDown { peer } => {
+                self.catch_up.disconnected(peer);
                 if state.disconnect(peer) {
                     self.broadcast.disconnected(peer);
                     self.anti_entropy.disconnected(cx, state, peer);
@@ -160,6 +165,7 @@ impl Core for Gossip {
                 }
             }
             Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
+            Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
             Input::Cancel { request } => self.commits.cancel(request),
             Input::Persisted { batch } => {
                 self.commits.written(batch).into_iter().for_each(|batch| self.on_durable(batch));
@@ -213,6 +219,7 @@ impl Gossip {
             self.agreement.judge(state, peers);
             self.anti_entropy.state_changed(cx, state);
         }
+        self.catch_up.settle(cx, state);
         self.agreement.check(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
     }
@@ -222,6 +229,7 @@ impl Gossip {
         let news = self.state.take_news();
         for peer in &news {
             self.anti_entropy.learned(*peer);
+            self.catch_up.learned(&self.state, *peer);
             self.commits.learned(&mut self.cx, &self.state, *peer);
         }
         self.agreement.judge(&mut self.state, news);
@@ -327,6 +335,17 @@ impl Gossip {
         self.agreement.convergence(&self.state)
     }
 
+    /// The same, but an online member agrees only if an exchange with it has begun after `since`. Its last summary may be older
+    /// than a write of its own, or than a cut. [`Input::CompareAll`] starts these exchanges.
+    pub fn convergence_since(&self, since: Moment) -> Convergence {
+        let (members, known) = (self.state.members(), self.convergence());
+        let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_met_since(id, since);
+        match members.online().filter(|id| !agrees(*id)).collect::<Vec<_>>() {
+            differing if differing.is_empty() => known,
+            differing => Convergence::Differing { differing, missing: members.offline().collect() },
+        }
+    }
+
     /// Whether all members, online or not, are known to hold our state.
     pub fn is_converged(&self) -> bool {
         self.convergence() == Convergence::All
@@ -383,6 +402,9 @@ impl Gossip {
     }
 
     fn on_members(&mut self, members: Vec<Member>, gone: Vec<NodeId>) {
+        for member in members.iter().filter(|member| member.alive) {
+            self.catch_up.sign_of_life(&mut self.cx, &self.state, member.node);
+        }
         members.into_iter().for_each(|member| self.state.set_member(member));
         gone.into_iter().for_each(|node| self.state.remove_member(node));
         self.anti_entropy.members_changed();
@@ -403,6 +425,7 @@ impl Gossip {
             // The frame outlived its connection, whose state was already dropped.
             return;
         }
+        self.catch_up.heard(from);
         match message {
             Message::Push { bundles } => self.on_bundles(from, bundles, Path::Pushed { by: from }),
             Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),
@@ -422,6 +445,7 @@ impl Gossip {
             }
             message => {
                 let Fetched { bundles, is_graft } = self.anti_entropy.on_message(cx, state, from, message);
+                bundles.iter().for_each(|bundle| self.catch_up.sign_of_life(cx, state, bundle.author()));
                 let is_pending = |bundle: &Arc<Bundle>| self.missing(bundle).next().is_none();
                 if is_graft && !bundles.iter().all(is_pending) {
                     self.broadcast.fetched(&mut self.cx, &self.state, from);
@@ -577,6 +601,7 @@ impl Gossip {
         let met = change.dot.and_then(|dot| self.anti_entropy.met(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Joined { .. }) { 0 } else { age_ms });
         self.agreement.note_write(met.map_or(age, |met| age.min(now.since(met))), now);
+        self.catch_up.applied(change.dot, path);
         self.traces.applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });
     }

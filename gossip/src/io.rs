@@ -88,6 +88,12 @@ pub enum Input {
         /// The key.
         key: Key,
     },
+    /// Starts exchanges with the peers that haven't had one since a moment, for
+    /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat it while waiting: an exchange may fail.
+    CompareAll {
+        /// Earlier exchanges don't count.
+        since: Moment,
+    },
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {
         /// The request.

@@ -69,6 +69,7 @@ mod acknowledged;
 mod agreement;
 mod anti_entropy;
 mod broadcast;
+mod catch_up;
 mod checkpoints;
 mod commit;
 mod config;

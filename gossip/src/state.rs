@@ -393,6 +393,11 @@ impl State {
         dot.replica.node == member || self.acknowledged.covers(member, self.peers.get(&member), dot)
     }
 
+    /// What a member had acknowledged at the end of its last connection.
+    pub(crate) fn parted_clock(&self, member: NodeId) -> Option<&Clock> {
+        self.acknowledged.parted(member)
+    }
+
     /// The last acknowledged clock of each other member.
     pub(crate) fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
         let clock = |id| (id, self.acknowledged.clock(id, self.peers.get(&id), self.replica.clock()));

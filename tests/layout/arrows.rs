@@ -17,7 +17,7 @@ const ARROWS: [(&str, &[&str]); 13] = [
     ("sim", &["base", "membership", "crdt", "gossip", "dht", "node", "world"]),
     ("model", &["base", "membership", "crdt"]),
     ("api", &["base", "fake"]),
-    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "api"]),
+    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "api", "world"]),
     ("cli", &["base", "api", "daemon", "fake"]),
 ];
 

@@ -53,3 +53,22 @@ fn nothing_points_out_of_the_repository() {
         assert!(!points_out(&text), "{} names a path outside of the repository", shown(&path));
     }
 }
+
+/// An event that went straight to `tracing` would be missing from the API, the metrics and `chinwag logs`.
+#[test]
+fn events_of_the_daemon_have_one_path() {
+    let bypasses = |text: &str| {
+        let call = text.split("tracing::").skip(1).map(|rest| rest.split(';').next().unwrap_or(rest));
+        let mut calls = call.filter(|call| call.split('(').next().is_some_and(|name| name.ends_with('!')));
+        calls.any(|call| {
+            call.contains("event =") || !(call.starts_with("debug!") || call.starts_with("trace!"))
+        })
+    };
+    assert!(bypasses("tracing::warn!(%error);") && bypasses(r#"tracing::debug!(event = "a.b");"#));
+    assert!(!bypasses(r#"use tracing::Event; tracing::debug!(%peer, "no circuit");"#));
+    for path in tree::files(&root().join("daemon/src")) {
+        let is_exempt = path.ends_with("daemon/src/events.rs") || path.ends_with("tests.rs");
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(is_exempt || !bypasses(&text), "{}: use EventLog::emit", shown(&path));
+    }
+}

@@ -270,8 +270,7 @@ fn the_lists_of_the_book_are_complete() {
         // Tests have events of their own. Inside a file they come last.
         let text = text.split("#[cfg(test)]").next().unwrap();
         if !file.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs") {
-            events.extend(all(text, r#"Level::\w+,\s*"(\w+\.[^"]+)""#));
-            events.extend(all(text, r#"event = "([^"]+)""#));
+            events.extend(all(text, r#"(?:Level::\w+|level),\s*"(\w+[.\w]*)""#));
         }
     }
     missing("events", events, "docs/src/operating/watching.md", 35);

@@ -205,7 +205,11 @@ impl Ground {
     }
 
     fn spawn_command(&self, mut command: Command, name: &str, flags: &[&str], once: &[&str]) -> Daemon {
-        command.args(["--log-format", "json", "--log", "warn,chinwag=debug"]).args(flags);
+        // A test that chooses a format gets the log that users get.
+        if !flags.contains(&"--log-format") {
+            command.args(["--log-format", "json", "--log", "warn,chinwag=debug", "--log-private"]);
+        }
+        command.args(flags);
         Daemon::spawn(self, name, command, once)
     }
 

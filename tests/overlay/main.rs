@@ -46,6 +46,7 @@ mod lan;
 mod leaving;
 mod live;
 mod load;
+mod logs;
 mod namespace;
 mod operating;
 mod removal;

@@ -368,7 +368,7 @@ async fn metrics_are_what_prometheus_reads() {
         ("chinwag_connections", 2.0),
         ("chinwag_keys", 1.0),
         ("chinwag_storage_healthy", 1.0),
-        ("chinwag_events_total{event=\"member.alive\"}", 2.0),
+        ("chinwag_events_total{event=\"member.joined\"}", 2.0),
         ("chinwag_member_stall_seconds{member=\"beta\"}", 0.3),
     ] {
         assert_eq!(value(&seen, series), Some(expected), "{series} in {seen}");

@@ -50,7 +50,9 @@ impl Service {
     }
 
     async fn logs(&self, text: &str) {
-        eventually(&format!("the log says {text:?}"), async || so(self.log().contains(text), || self.log()))
+        // The names of events are padded.
+        let words = || self.log().split_whitespace().collect::<Vec<_>>().join(" ");
+        eventually(&format!("the log says {text:?}"), async || so(words().contains(text), || self.log()))
             .await;
     }
 
@@ -227,11 +229,11 @@ async fn a_command_is_run_for_each_event_of_a_member() {
         })
         .await;
     };
-    says("alpha beta member.alive\n").await;
+    says("alpha beta member.joined\n").await;
     beta.signal(Signal::KILL);
     beta.ended().await;
     let beta = Service::start(&ground, "beta", &joins, &[]);
-    says("alpha beta member.alive\nalpha beta member.alive\n").await;
+    says("alpha beta member.joined\nalpha beta member.alive\n").await;
     beta.stop().await;
     alpha.logs("hook.failed of=member.stopped why=\"exit status: 1\"").await;
     let all = std::fs::read_to_string(&told).unwrap();

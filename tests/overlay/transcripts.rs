@@ -81,8 +81,8 @@ async fn a_lone_daemon_in_text() {
         ? 1
 
         $ chinwag members
-        NAME     STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST     ADDRESS
-        alpha *  alive  –    1    –      –       0  [..]       –
+        NAME     STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
+        alpha *  alive  –    1    –      –       0  [..]      –
         $ chinwag status
         alpha    healthy · up [..] · no overlay · chinwagd 0.1.0, protocol 4
         members  1 alive · 0 suspect · 0 down
@@ -140,7 +140,7 @@ async fn a_lone_daemon_in_json() {
         $ chinwag --json members
         {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
-        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"digest":"[..]","in_step":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
+        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_step":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
         ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    makes one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
         ? 4
@@ -183,8 +183,8 @@ async fn three_members_in_text() {
         gossip   [..]queue 0/8192
         address  /ip4/127.0.0.1/tcp/[..]  /ip4/127.0.0.1/udp/[..]/quic-v1
         $ chinwag -n beta members
-        NAME    STATE    φ  INC    RTT   HEARD  BEHIND  DIGEST     ADDRESS
-        beta *  alive    –  [..]     –      –        0  [..]       127.0.0.1:[..]
+        NAME    STATE    φ  INC    RTT   HEARD  BEHIND  DIGEST    ADDRESS
+        beta *  alive    –  [..]     –      –        0  [..]      127.0.0.1:[..]
         alpha   alive [..] 127.0.0.1:[..]
         gamma   alive [..] 127.0.0.1:[..]
         $ chinwag -n beta --json members

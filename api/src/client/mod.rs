@@ -13,6 +13,7 @@ mod stream;
 pub use stream::{Events, Heard, Stream, Watch};
 
 use crate::cell::{Cell, CellQuery, Cells, CellsQuery, Keys, KeysQuery};
+use crate::convergence::{CONVERGENCE_WAIT_MS, Convergence, ConvergenceQuery};
 use crate::doctor::Doctor;
 use crate::explain::Explained;
 use crate::failure::{Failure, Kind};
@@ -74,6 +75,15 @@ impl Client {
     /// The daemon's, or why it could not be asked.
     pub async fn status(&self) -> Result<Status, Failure> {
         self.get(paths::STATUS, self.timeout).await
+    }
+
+    /// Waits until the members hold the same state. A time-out is no error: the reply says which members don't.
+    ///
+    /// # Errors
+    /// The daemon's, or why it could not be asked.
+    pub async fn convergence(&self, query: ConvergenceQuery) -> Result<Convergence, Failure> {
+        let path = paths::CONVERGENCE.to_owned() + &paths::query(&query);
+        self.get(&path, self.patience(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)))).await
     }
 
     /// What it finds when it examines itself.

@@ -3,7 +3,7 @@
 use super::request::{gone, parse};
 use super::{Client, sse};
 use crate::cell::Cell;
-use crate::event::{self, Change, NodeEvent, Position, Ready, Reset, WatchQuery, Watched};
+use crate::event::{self, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchQuery, Watched};
 use crate::failure::{Failure, Kind};
 use crate::paths;
 use http_body_util::BodyExt as _;
@@ -96,7 +96,15 @@ impl Client {
     /// # Errors
     /// The daemon's, or why it could not be asked.
     pub async fn events(&self) -> Result<Events, Failure> {
-        Ok(Stream::of(self.open(paths::EVENTS).await?))
+        self.events_of(EventsQuery::default()).await
+    }
+
+    /// The same from a level up, and with past events, which come before [`Heard::Ready`].
+    ///
+    /// # Errors
+    /// The daemon's, or why it could not be asked.
+    pub async fn events_of(&self, query: EventsQuery) -> Result<Events, Failure> {
+        Ok(Stream::of(self.open(&(paths::EVENTS.to_owned() + &paths::query(&query))).await?))
     }
 }
 

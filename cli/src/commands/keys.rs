@@ -11,6 +11,9 @@ pub(crate) struct KeysArgs {
     /// Only keys that match: * is any text, ? any character [default: all]
     #[arg(add = complete::keys())]
     pattern: Option<String>,
+    /// Only keys on which concurrent writes have left several values or types
+    #[arg(long)]
+    conflicts: bool,
     /// Show each key's type before it
     #[arg(long, short)]
     long: bool,
@@ -26,8 +29,8 @@ impl KeysArgs {
         let client = context.client()?;
         let mut left = self.limit;
         let (after_write, timeout_ms) = self.after.query();
-        let pattern = self.pattern.clone();
-        let mut query = KeysQuery { pattern, after_write, timeout_ms, ..KeysQuery::default() };
+        let (pattern, conflicts) = (self.pattern.clone(), self.conflicts);
+        let mut query = KeysQuery { pattern, conflicts, after_write, timeout_ms, ..KeysQuery::default() };
         let mut all = Keys { keys: Vec::new(), next: None };
         loop {
             query.limit = left;

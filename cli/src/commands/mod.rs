@@ -27,6 +27,7 @@ pub(crate) mod join;
 pub(crate) mod keys;
 pub(crate) mod lab;
 pub(crate) mod leave;
+pub(crate) mod logs;
 pub(crate) mod man;
 pub(crate) mod members;
 mod progress;
@@ -43,6 +44,7 @@ pub(crate) mod top;
 pub(crate) mod trace;
 pub(crate) mod up;
 pub(crate) mod version;
+pub(crate) mod wait;
 pub(crate) mod watch;
 pub(crate) mod web;
 mod write;
@@ -139,6 +141,8 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Join(args) => args.run(context).await,
         Command::Leave(args) => args.run(context).await,
         Command::Status(args) => args.run(context).await,
+        Command::Logs(args) => args.run(context).await,
+        Command::Wait(args) => args.run(context).await,
         Command::Top(args) => args.run(context).await,
         Command::Members(args) => args.run(context).await,
         Command::Explain(args) => args.run(context).await,

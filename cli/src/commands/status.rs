@@ -1,5 +1,6 @@
 use super::Context;
 use crate::{End, output::Tone, text};
+use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Exit, InStep, Status};
 use chinwag_base::key::printable;
 
@@ -55,6 +56,11 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
 
     let keys = text::count(status.keys, "key");
     lines.push(format!("state    {keys} · digest {:#} · {}", status.digest, spread(status)));
+    if status.conflicts > 0 {
+        let at_least = if status.conflicts >= CONFLICTS_COUNTED_MAX { "at least " } else { "" };
+        let keys = text::count(status.conflicts, "key");
+        lines.push(format!("         {at_least}{keys} in conflict: chinwag keys --conflicts"));
+    }
     if let Some(coming) = &status.coming {
         let of = coming.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
         let (cells, from) = (text::thousands(coming.cells), printable(&coming.from));

@@ -30,6 +30,8 @@ use crate::clock;
 use crate::daemon::Shared;
 use crate::engine::Engine;
 use crate::lock;
+use crate::observe::Row;
+use chinwag_api::event::Level;
 use chinwag_base::limits::{LAN_PACKET_BYTES_MAX, LAN_PACKETS_PER_SECOND_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use hits::{Hits, Standing};
@@ -213,11 +215,19 @@ impl<'a> Seeker<'a> {
                 link.answer_at = Some(now + within(ANSWER_MS));
                 self.links.push(link);
                 (self.ask_at, self.ask_every) = (now, ASK_MIN);
-                tracing::debug!(target: "chinwag", event = "lan.opened", ip = %ip, service = self.service.name());
+                self.shared.log.emit(
+                    Row::new(Level::Debug, "lan.opened")
+                        .with("ip", ip.to_string())
+                        .with("service", self.service.name()),
+                );
             }
             // An interface may not support multicast, or be going down: no reason for a warning.
             Err(error) if news => {
-                tracing::debug!(target: "chinwag", event = "lan.unusable", ip = %ip, why = %error);
+                self.shared.log.emit(
+                    Row::new(Level::Debug, "lan.unusable")
+                        .with("ip", ip.to_string())
+                        .with("why", error.to_string()),
+                );
             }
             Err(_) => {}
         }
@@ -280,7 +290,9 @@ impl<'a> Seeker<'a> {
     /// A link that fails is opened again a little later, unless its address has gone by then.
     fn broken(&mut self, at: usize, error: &io::Error) {
         let ip = self.links.remove(at).ip;
-        tracing::debug!(target: "chinwag", event = "lan.unusable", ip = %ip, why = %error);
+        self.shared.log.emit(
+            Row::new(Level::Debug, "lan.unusable").with("ip", ip.to_string()).with("why", error.to_string()),
+        );
         let why = error.to_string();
         self.tell_link(ip, |link| link.fault = Some(why));
     }
@@ -322,12 +334,11 @@ impl<'a> Seeker<'a> {
         // A node that is too busy to say will be asked at the next announcement.
         let Ok(standing) = standing.await else { return };
         if let Some(addresses) = self.hits.heard(clock::now(), peer, addresses, standing) {
-            tracing::debug!(
-                target: "chinwag",
-                event = "lan.found",
-                peer = peer.to_string(),
-                address = addresses[0].to_string(),
-                known = standing == Standing::Member,
+            self.shared.log.emit(
+                Row::new(Level::Debug, "lan.found")
+                    .with("peer", peer.to_string())
+                    .with("address", addresses[0].to_string())
+                    .with("known", standing == Standing::Member),
             );
             self.engine.seed(peer, addresses);
         }

@@ -3,6 +3,7 @@
 //! The socket has mode 0600 in a directory of mode 0700, and the kernel names the user behind each connection.
 
 mod connections;
+mod convergence;
 mod dht;
 mod diff;
 mod doctor;
@@ -26,6 +27,7 @@ pub(crate) use room::Room;
 pub(crate) use write::{commit, write_failure};
 
 use crate::daemon::Shared;
+use crate::observe::Row;
 use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::request::Parts;
@@ -33,6 +35,7 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use chinwag_api::event::Level;
 use chinwag_api::json::{parse, plain};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Failure, Index, Kind, paths};
@@ -61,7 +64,7 @@ pub(crate) fn bind(path: &Path) -> Result<UnixListener, Failure> {
 pub(crate) async fn serve(shared: Arc<Shared>, mut listener: UnixListener) {
     loop {
         tokio::select! {
-            () = connections::serve(listener, router(shared.clone())) => return,
+            () = connections::serve(listener, router(shared.clone()), shared.log.clone()) => return,
             () = shared.socket_deleted() => {}
         }
         listener = shared.claim_again().await;
@@ -90,6 +93,7 @@ fn router(shared: Arc<Shared>) -> Router {
         .route(paths::JOIN, post(overlay::join))
         .route(paths::LEAVE, get(overlay::hand_over).post(overlay::leave))
         .route(paths::STOP, post(overlay::stop))
+        .route(paths::CONVERGENCE, get(convergence::convergence))
         .route(paths::DOCTOR, get(doctor::doctor))
         .route(paths::CHECK, get(store::check))
         .route(paths::COMPACT, post(store::compact))
@@ -151,8 +155,10 @@ async fn members_only(State(daemon): Daemon, request: Request, next: Next) -> Re
 async fn answer(State(daemon): Daemon, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = room::charge(&daemon.answers, next.run(request).await).await;
-    let call = || format!("{method} {}", uri.path());
-    tracing::debug!(target: "chinwag", event = "api.call", call = call(), status = response.status().as_u16());
+    if daemon.log.is_read(Level::Debug) {
+        let row = Row::new(Level::Debug, "api.call").with("call", format!("{method} {}", uri.path()));
+        daemon.log.emit(row.with("status", response.status().as_u16()));
+    }
     response
 }
 

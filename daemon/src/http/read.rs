@@ -15,6 +15,7 @@ use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
+use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Coming, Content, Count, Counts, DhtStatus, Expiry,
     Failure, Gossip, Health, InStep, KeyRow, Keys, KeysQuery, Kind, Overlay, Pattern, Phi, Problem, Sibling,
@@ -67,6 +68,7 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
         members: seen.members,
         phi_highest: seen.phi_highest,
         keys: seen.keys,
+        conflicts: seen.conflicts,
         digest: seen.digest,
         in_step: seen.in_step,
         only_here: seen.only_here,
@@ -96,6 +98,7 @@ pub(crate) struct Seen {
     pub(crate) members: Counts,
     phi_highest: Option<Phi>,
     pub(super) keys: u64,
+    conflicts: u64,
     digest: chinwag_base::Digest,
     pub(crate) in_step: InStep,
     pub(crate) only_here: u64,
@@ -152,6 +155,7 @@ impl Seen {
             members,
             phi_highest,
             keys: replica.len() as u64,
+            conflicts: replica.conflicts_after("").take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
             digest: replica.digest(),
             in_step,
             only_here: if in_step.of > 1 { node.gossip().writes_only_here() } else { 0 },
@@ -417,7 +421,11 @@ pub(super) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
         let pattern = pattern.clone();
         let look = move |node: &Node, _: &Observer, _| {
             let replica = node.gossip().replica();
-            let seen: Vec<Key> = replica.keys_after(pattern.prefix(), &after).take(LOOK_VALUES_MAX).collect();
+            let seen: Vec<Key> = if query.conflicts {
+                replica.conflicts_after(&after).take(LOOK_VALUES_MAX).collect()
+            } else {
+                replica.keys_after(pattern.prefix(), &after).take(LOOK_VALUES_MAX).collect()
+            };
             let matching = seen.iter().filter(|key| pattern.matches(key.as_str()));
             keys.extend(
                 matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
@@ -512,7 +520,7 @@ fn key_failure(error: KeyError) -> Failure {
 }
 
 /// A key as it stands in a command.
-pub(super) fn in_command(key: &Key) -> String {
+pub(crate) fn in_command(key: &Key) -> String {
     let fields: String = key.fields().map(|name| format!(" --field {name}")).collect();
     format!("{}{fields}", key.root_str())
 }

@@ -13,8 +13,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::cell::CELLS_PAGE_MAX;
-use chinwag_api::event::{CELL, Position, READY, RESET};
-use chinwag_api::{Cell, Pattern, Ready, Reset, WatchQuery};
+use chinwag_api::event::{CELL, Level, Position, READY, RESET};
+use chinwag_api::{Cell, EventsQuery, Pattern, Ready, Reset, WatchQuery};
+use chinwag_base::WallTime;
 use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, LOOK_VALUES_MAX};
 use futures::{Stream, StreamExt as _, stream};
 use std::collections::VecDeque;
@@ -47,8 +48,10 @@ pub(super) async fn watch(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -
     Ok(serve(stream::unfold(watcher, |mut watcher| async { Some((watcher.frame().await?, watcher)) })))
 }
 
-pub(super) async fn events(State(daemon): Daemon) -> Response {
-    let events = daemon.listeners.events();
+pub(super) async fn events(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
+    let EventsQuery { level, since_unix_ms } = parse_query(&uri)?;
+    let (past, events) =
+        daemon.log.read(level.unwrap_or(Level::Trace), since_unix_ms.map(WallTime::from_unix_ms));
     let ready = encode(READY, &Ready { name: daemon.name.to_string(), position: None }, None);
     let events = stream::unfold(events, |mut events| async {
         let frame = match timeout_at(Instant::now() + KEEP_ALIVE, events.next()).await {
@@ -57,7 +60,8 @@ pub(super) async fn events(State(daemon): Daemon) -> Response {
         };
         Some((frame, events))
     });
-    serve(stream::once(async { ready.into() }).chain(events))
+    let past = stream::iter(past).map(|told| told.frame());
+    Ok(serve(past.chain(stream::once(async { ready.into() })).chain(events)))
 }
 
 fn serve(frames: impl Stream<Item = Bytes> + Send + 'static) -> Response {

@@ -100,9 +100,14 @@ struct Task {
 
 impl Task {
     async fn run(&mut self) {
+        let mut last_refusal = None;
         while self.is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-            if let Err(why) = self.request().await {
-                self.log.tell(Row::new(Level::Info, "port.refused").with("why", why));
+            let refusal = self.request().await.err();
+            let is_new = std::mem::replace(&mut last_refusal, refusal.clone()) != refusal;
+            if let Some(why) = refusal {
+                // The request is repeated as long as a member is missing.
+                let level = if is_new { Level::Info } else { Level::Debug };
+                self.log.tell(Row::new(level, "port.refused").with("why", why));
                 lock(&self.gauges).exposure.map(Mapping::Refused);
                 let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
             }

@@ -76,9 +76,11 @@ impl Meeting {
     async fn run(self) {
         let mut searches: BTreeMap<NodeId, Search> = BTreeMap::new();
         let mut listening = Vec::new();
+        let mut has_warned = false;
         while let Some(missing) = self.missing().await {
             let now = clock::now();
             let before = std::mem::replace(&mut listening, lock(&self.gauges).exposure.listening().to_vec());
+            has_warned &= !missing.is_empty() && before == listening;
             // After a move all searches begin anew.
             searches.retain(|peer, _| missing.contains_key(peer) && before == listening);
             for (peer, name) in missing {
@@ -96,6 +98,8 @@ impl Meeting {
                 let visited = timeout(VISIT_WITHIN, self.visit(due)).await;
                 if let Err(why) =
                     visited.unwrap_or_else(|_| Err("the BitTorrent DHT answers too slowly".into()))
+                    // A member may be missing for a year, with a visit every few minutes.
+                    && !std::mem::replace(&mut has_warned, true)
                 {
                     self.send(Command::Tell(Row::new(Level::Warn, "meeting.failed").with("why", why))).await;
                 }

@@ -57,17 +57,19 @@ impl Listening {
         match event {
             SwarmEvent::NewListenAddr { address, .. } => self.0.extend(from_multiaddr(address)),
             SwarmEvent::ExpiredListenAddr { address, .. } => self.remove(std::slice::from_ref(address)),
-            SwarmEvent::ListenerClosed { addresses, reason, .. } => {
-                tracing::warn!(?addresses, ?reason, "a listener has closed");
-                self.remove(addresses);
-            }
-            SwarmEvent::ListenerError { error, .. } => {
-                tracing::warn!(%error, "a listener failed");
-                return false;
-            }
+            SwarmEvent::ListenerClosed { addresses, .. } => self.remove(addresses),
             _ => return false,
         }
         true
+    }
+
+    /// The failure of a listener that an event of the swarm reports, if any.
+    pub(crate) fn failure<E>(event: &SwarmEvent<E>) -> Option<String> {
+        match event {
+            SwarmEvent::ListenerClosed { reason: Err(error), .. }
+            | SwarmEvent::ListenerError { error, .. } => Some(error.to_string()),
+            _ => None,
+        }
     }
 
     fn remove(&mut self, addresses: &[Multiaddr]) {

@@ -231,6 +231,8 @@ pub enum Happening {
     /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
     /// interfaces.
     Listening(Vec<Address>),
+    /// A listener has failed, for this reason.
+    ListenerFailed(String),
     /// The lanes to a peer are open. Sent once until [`Happening::Disconnected`].
     Connected {
         /// The peer.

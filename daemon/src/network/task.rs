@@ -140,6 +140,9 @@ impl Task {
     }
 
     async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        if let Some(why) = Listening::failure(&event) {
+            self.swarm.behaviour_mut().lanes.tell((Happening::ListenerFailed(why), None));
+        }
         if self.listening.follow(&event) {
             self.tell_listening();
         }

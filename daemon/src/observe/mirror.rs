@@ -5,7 +5,7 @@ use chinwag_base::limits::SLICE_CELLS_MAX;
 use chinwag_base::{Generation, Keypair, ReplicaId, Value as CellValue};
 use chinwag_crdt::{Entry, Op, Staged};
 use proptest::prelude::*;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What there is of one type at a key or field: a register's value, a counter's sum, a set's elements, a flag's nothing.
 type Leaf = BTreeSet<Vec<u8>>;
@@ -74,7 +74,7 @@ impl Watched {
     fn new(seed: u8) -> Self {
         let node = Keypair::from_secret([seed; 32]).id();
         let replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
-        let observer = Observer::new(node, "alpha".parse().unwrap(), Listeners::new(1));
+        let observer = Observer::new(node, "alpha".parse().unwrap(), EventLog::in_memory(), false);
         Watched { replica, observer, mirror: Leaves::new() }
     }
 

@@ -1,6 +1,7 @@
 //! Scenarios: several replicas in virtual time.
 
 mod absence;
+mod catch_up;
 mod cells;
 mod durable;
 mod expiry;

@@ -8,7 +8,9 @@ use regex_lite::Regex;
 use std::sync::LazyLock;
 
 /// What differs, in the order in which it is looked for; later rows see the shapes of earlier ones.
-const SHAPES: [(&str, &str); 36] = [
+const SHAPES: [(&str, &str); 37] = [
+    // The time of a line of the log.
+    (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<utc>"),
     // A snapshot, named by its time.
     (r"\b\d{4}-\d\d-\d\d-\d{6}\b", "<snapshot>"),
     // A moment has its date unless it is today.
@@ -24,13 +26,16 @@ const SHAPES: [(&str, &str); 36] = [
     // JSON, by the name of the field.
     (r#""(\w+_ms|\w+_us|\w+_per_s|pid|phi|incarnation|behind|rank)":(-?[0-9.e-]+|null)"#, r#""$1":<number>"#),
     (r#""(checksum|digest|id|generation|token|dot|position)":("[^"]*"|null)"#, r#""$1":<text>"#),
-    // Rows of the log, likewise. A digest is two words there too.
-    (r"\b(inc|generation|phi|ms|age_ms|digest|dot|pid|address|peer|from|rtt)=\S+", "$1=<value>"),
+    // Rows of the log, likewise.
+    (
+        r"\b(inc|generation|phi|age|delay|after|took|away|silent|digest|dot|pid|address|peer|from|rtt)=\S+",
+        "$1=<value>",
+    ),
     (r"\b(\d+m\d\ds|\d+h\d\dm|\d+d\d\dh)\b", "<time>"),
     (r"\b\d+(\.\d+)? (ms|s|µs)\b", "<time>"),
     // A member that has just joined may not know all others yet.
     (r"^(✓ joined \w+ through \w+ \(<ip>\) in <time>): \d+ members, ", "$1: <members>, "),
-    (r"\b[0-9a-f]{4} [0-9a-f]{4}\b", "<digest>"),
+    (r"\b[0-9a-f]{8}\b", "<digest>"),
     // A write's name, and other long hexadecimal.
     (r"\b[0-9a-f]{32,}\b", "<hex>"),
     // A row of `members` after the name. What is not measured yet is a dash.
@@ -120,9 +125,9 @@ mod checked {
             ("joined alpha in 38 ms", "joined alpha in 1.2 s"),
             ("up 4m12s", "up 0.3 ms"),
             ("  alpha  127.0.0.1:41731  12D3…q7Vf", "alpha 127.0.0.1:1 12D3…m2Xk"),
-            ("(digest 9c1f a07e)", "(digest 0000 ffff)"),
+            ("(digest 9c1fa07e)", "(digest 0000ffff)"),
             (
-                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1f a07e  127.0.0.1:4",
+                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1fa07e  127.0.0.1:4",
                 "beta alive – 2 – – – – 127.0.0.1:5",
             ),
             ("members  3 alive     highest φ 5.1 (gamma, down at 8)", "members  3 alive"),
@@ -156,7 +161,7 @@ mod checked {
             ("127.0.0.1:41731", "127.0.0.1"),
             (r#"{"after_ms":0.8,"holders":1}"#, r#"{"after_ms":0.8,"holders":2}"#),
             (
-                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1f a07e  127.0.0.1:4",
+                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1fa07e  127.0.0.1:4",
                 "beta suspect – 2 – – – – 127.0.0.1:5",
             ),
             ("chinwag join cw2home-7QX4", "chinwag join cw2work-7QX4"),

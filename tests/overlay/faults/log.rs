@@ -1,7 +1,7 @@
 //! Converts the rows of a daemon's log into observations for the simulator's checkers.
 //!
-//! The names of events and fields are those of `daemon/src/observe.rs`. A log identifies values by a hash; the test
-//! knows all written values, and so can restore them. Rows that no checker needs are skipped. The last rows of a killed
+//! The names of events and fields are those of `daemon/src/observe.rs`. The daemons run with `--log-private`, which adds
+//! values and generations. Rows that no checker needs are skipped. The last rows of a killed
 //! process may be missing.
 
 use crate::harness::Row;
@@ -85,15 +85,13 @@ pub(crate) struct Reader<'a> {
     pub(crate) host: Host,
     /// The host of the member with a name.
     pub(crate) host_of: &'a dyn Fn(&str) -> Option<Host>,
-    /// All values that clients tried to write, by their hash in logs.
-    pub(crate) values: &'a BTreeMap<String, Value>,
 }
 
 impl Reader<'_> {
     /// The observation in a row, if a checker needs it.
     pub(crate) fn read(&self, row: &Row) -> Option<Seen> {
         let fact = match row.event.as_str() {
-            "member.alive" => self.believed(row, State::Alive)?,
+            "member.joined" | "member.alive" => self.believed(row, State::Alive)?,
             "member.suspect" => self.believed(row, State::Suspect)?,
             "member.down" => self.believed(row, State::Down)?,
             "member.stopped" => self.believed(row, State::Stopped)?,
@@ -125,8 +123,8 @@ impl Reader<'_> {
     }
 
     fn what(&self, row: &Row) -> Option<What> {
-        let value = || self.values.get(row.field("value")).cloned();
-        Some(match row.field("what") {
+        let value = || Value::new(row.field("value").as_bytes()).ok();
+        Some(match row.field("op") {
             "set" => What::Set {
                 value: value()?,
                 was: self.was(row),
@@ -154,8 +152,8 @@ impl Reader<'_> {
     }
 
     fn was(&self, row: &Row) -> Vec<Value> {
-        let names = row.fields.get("was").and_then(|was| was.as_array()).into_iter().flatten();
-        names.filter_map(|name| self.values.get(name.as_str()?).cloned()).collect()
+        let values = row.fields.get("was").and_then(|was| was.as_array()).into_iter().flatten();
+        values.filter_map(|value| Value::new(value.as_str()?.as_bytes()).ok()).collect()
     }
 }
 
@@ -181,9 +179,8 @@ mod checked {
     /// The checkers that report an error if the second of two daemons has logged these rows.
     fn wrong(rows: &[&str]) -> Vec<&'static str> {
         let value = Value::new(&b"v"[..]).unwrap();
-        let values = BTreeMap::from([(chinwag_daemon::log::name_of(&value), value.clone())]);
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));
-        let reader = Reader { host: Host(1), host_of: &host_of, values: &values };
+        let reader = Reader { host: Host(1), host_of: &host_of };
         let key = || "set/a".parse().unwrap();
         let request = Request(1);
         let written = Answer::Written { holders: 1, durable_on: 1, met: true };
@@ -225,8 +222,7 @@ mod checked {
     }
 
     fn applied(at: u64, what: &str) -> String {
-        let value = chinwag_daemon::log::name_of(&Value::new(&b"v"[..]).unwrap());
-        let fields = format!(r#"{{"key":"set/a","path":"local","what":"{what}","value":"{value}"}}"#);
+        let fields = format!(r#"{{"key":"set/a","path":"local","op":"{what}","value":"v"}}"#);
         format!(r#"{{"at_unix_ms":{at},"level":"info","event":"write.applied","fields":{fields}}}"#)
     }
 

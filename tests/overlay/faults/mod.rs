@@ -9,8 +9,9 @@
 //! - [`strangers`]: a thousand connections that send garbage
 //! - [`cuts`]: five machines in namespaces of their own, joined by a [`router`] that delays, loses and cuts in one
 //!   direction; needs root and `/dev/net/tun`
+//! - [`partition_log`]: three such machines, whose default logs must each show a partition and its repair
 //!
-//! Each test compares the clients' answers with the daemons' state (`history.rs`). Except for disk faults, the
+//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Except for disk faults, the
 //! simulator's checkers are used too: the daemons' logs are [converted](log) into observations, and a [`witness`] adds
 //! the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more than 300 kill -9 and long cuts.
 
@@ -23,6 +24,8 @@ pub(crate) mod luck;
 mod many_kills;
 #[cfg(target_os = "linux")]
 pub(crate) mod net;
+#[cfg(target_os = "linux")]
+mod partition_log;
 mod pauses;
 mod phase;
 #[cfg(target_os = "linux")]

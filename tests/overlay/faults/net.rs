@@ -87,6 +87,11 @@ impl Net {
         self.router.seen()
     }
 
+    /// The command prefix that runs a program on a machine.
+    pub(crate) fn program(&self, machine: usize) -> [&str; 4] {
+        self.machines[machine].program()
+    }
+
     /// Starts the daemon of a machine.
     pub(crate) async fn start(&self, ground: &Ground, machine: usize, once: &[&str]) -> Daemon {
         let address = Self::address(machine);
@@ -96,7 +101,7 @@ impl Net {
             1 | 2 => format!("/ip4/{address}/tcp/7171"),
             _ => format!("/ip4/{address}/udp/7171/quic-v1"),
         };
-        let program = self.machines[machine].program();
+        let program = self.program(machine);
         ground.start_under(&program, NAMES[machine], &["--listen", &listen, "--no-mdns"], once).await
     }
 

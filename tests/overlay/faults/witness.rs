@@ -9,7 +9,7 @@ use chinwag_crdt::{Dot, Hlc, Op, Read, Sibling};
 use chinwag_membership::State;
 use chinwag_sim::checkers::{self, Patience};
 use chinwag_sim::observation::{Answer, Fact, Host, Request, Stop};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +22,6 @@ struct Testimony {
     seen: Vec<Seen>,
     requests: u64,
     keys: BTreeSet<Key>,
-    values: BTreeMap<String, Value>,
 }
 
 /// The checkers' time limits: as long as any in these tests, since a busy machine is slow. The checks show that events
@@ -58,9 +57,6 @@ impl Witness {
         let request = Request(testimony.requests);
         for op in &ops {
             testimony.keys.insert(op.key().clone());
-            if let Op::Set { value, .. } | Op::Add { element: value, .. } = op {
-                testimony.values.insert(chinwag_daemon::log::name_of(value), value.clone());
-            }
         }
         let fact = Fact::Asked { request, host, ops: ops.into() };
         testimony.seen.push(Seen::before_logs(now_unix_ms(), fact));
@@ -123,7 +119,7 @@ impl Witness {
         self.sees(Fact::Ended);
         let mut seen = self.testimony().seen.clone();
         for (host, daemon) in daemons.iter().enumerate() {
-            seen.extend(self.logs(daemons, host, daemon));
+            seen.extend(Self::logs(daemons, host, daemon));
         }
         let mut observations = log::in_order(seen);
         let struck = log::strike_answers_without_rows(&mut observations);
@@ -144,10 +140,9 @@ impl Witness {
     }
 
     /// The observations in a daemon's log.
-    fn logs(&self, daemons: &[&Daemon], host: usize, daemon: &Daemon) -> Vec<Seen> {
-        let testimony = self.testimony();
+    fn logs(daemons: &[&Daemon], host: usize, daemon: &Daemon) -> Vec<Seen> {
         let host_of = |name: &str| daemons.iter().position(|d| d.name == name).map(|n| Host(n as u32));
-        let reader = log::Reader { host: Host(host as u32), host_of: &host_of, values: &testimony.values };
+        let reader = log::Reader { host: Host(host as u32), host_of: &host_of };
         daemon.rows().iter().filter_map(|row| reader.read(row)).collect()
     }
 

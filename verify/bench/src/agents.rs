@@ -46,7 +46,7 @@ impl System {
             System::Chinwag => {
                 let row: Value = serde_json::from_str(line).ok()?;
                 let belief = match row.get("event")?.as_str()? {
-                    "member.alive" => Belief::Alive,
+                    "member.joined" | "member.alive" => Belief::Alive,
                     "member.down" => Belief::Down,
                     _ => return None,
                 };

@@ -186,7 +186,7 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
             G::ExchangeAbandoned { peer, why } => {
                 format!("gives up an exchange with {} ({why:?})", name(world, peer)).to_lowercase()
             }
-            G::CellsComing { .. } => return None,
+            G::CellsComing { .. } | G::CatchUpBegan | G::CaughtUp { .. } => return None,
             G::CellsDone { from, cells, .. } => {
                 format!("compared its whole state with {}: {cells} cells received", name(world, from))
             }

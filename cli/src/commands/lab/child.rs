@@ -58,7 +58,7 @@ impl Child {
         };
         ground.keep_settings(name)?;
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        command.args(["up", "--stop-on-stdin-close", "--lab", "--data"]);
+        command.args(["up", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
         command.arg(ground.data(name)).env(RUNTIME_DIR_ENV, ground.runtime.path());
         if let Some(profile) = profile {
             command.args(["--profile", profile]);

@@ -12,18 +12,16 @@ mod page;
 use super::Context;
 use crate::output::Tone;
 use crate::process::Stop;
-use crate::time::moment_ms;
 use crate::web::Server;
-use crate::{End, text};
+use crate::{End, daemon, text};
 use child::{Child, Log};
-use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, Schema, Status};
+use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
 use futures::future::try_join_all;
 use ground::Ground;
 use page::{Job, Remote};
 use serde::Serialize;
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -278,7 +276,8 @@ impl Lab {
                     let name = self.children.get(number).map_or(line.source.as_str(), Child::name);
                     let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
                     let source = context.out.paint_prose(Tone::Source(number), &format!("{name:<width$}"));
-                    context.out.prose(&format!("{source}  {}", printable(&local(&line.text))))?;
+                    let text = shown(&line.text, context.out.has_prose_color());
+                    context.out.prose(&format!("{source}  {text}"))?;
                 }
                 Some(job) = jobs.recv() => job(self),
                 _ = check.tick() => {
@@ -326,7 +325,8 @@ impl Lab {
     fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
-        let lines: Vec<String> = self.log.last(LINES).map(|l| format!("{}: {}", l.source, l.text)).collect();
+        let lines: Vec<String> =
+            self.log.last(LINES).map(|l| format!("{}: {}", l.source, shown(&l.text, false))).collect();
         failure.because.extend(lines);
         failure
     }
@@ -362,11 +362,12 @@ fn export(dir: &Path) -> String {
     format!("export PATH=\"{dir}:$PATH\"")
 }
 
-/// A line of a log with its time as a person reads it: the local one, and the date only if it is not today's.
-fn local(line: &str) -> Cow<'_, str> {
-    let Some((at, rest)) = line.split_once(' ') else { return line.into() };
-    let at = at.parse::<jiff::Timestamp>().ok().and_then(|at| u64::try_from(at.as_millisecond()).ok());
-    at.map_or(line.into(), |at| format!("{} {rest}", moment_ms(at)).into())
+/// A daemon's event as `chinwag logs` shows it on a terminal. Other output, such as an error, stays as it is.
+fn shown(line: &str, color: bool) -> String {
+    match from_json::<NodeEvent>(line.as_bytes()) {
+        Ok(event) => daemon::line(&event, daemon::Style { local_time: true, color }),
+        Err(_) => printable(line).into_owned(),
+    }
 }
 
 /// The name of the daemon of this number.
@@ -395,10 +396,11 @@ mod tests {
 
     #[test]
     fn the_log_of_a_lab_has_local_times() {
-        let line = local("2026-12-18T14:03:22.118Z INFO  member.alive name=beta");
-        assert!(line.ends_with(":22.118 INFO  member.alive name=beta") && !line.contains('Z'), "{line}");
+        let event = r#"{"at_unix_ms":1797602602118,"level":"info","event":"member.alive","fields":{"away_ms":52000}}"#;
+        let line = shown(event, false);
+        assert!(line.ends_with(":22.118 INFO  member.alive    away=52s") && !line.contains('Z'), "{line}");
         for other in ["", "error: port 7171 is taken", "thread 'main' panicked"] {
-            assert_eq!(local(other), other);
+            assert_eq!(shown(other, true), other);
         }
     }
 

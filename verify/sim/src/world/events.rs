@@ -110,6 +110,7 @@ impl World {
             }
             E::ExchangeDone { equal: true, .. } => self.count("exchanges_equal"),
             E::ExchangeDone { .. } => self.count("exchanges"),
+            E::CatchUpBegan | E::CaughtUp { .. } => {}
             E::ExchangeAbandoned { .. } => self.count("exchanges_abandoned"),
             E::Converged { .. } => self.count("converged"),
             E::Partial { .. } => self.count("partial"),

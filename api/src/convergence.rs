@@ -1,0 +1,40 @@
+//! Waiting until the members hold the same state.
+
+use chinwag_base::Digest;
+use serde::{Deserialize, Serialize};
+
+/// The query of `GET /v1/convergence`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConvergenceQuery {
+    /// Don't wait for members that are down or stopped.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub online: bool,
+    /// How long to wait at most; [`CONVERGENCE_WAIT_MS`] without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}
+
+/// The default time limit: longer than a daemon takes to start, connect and give up on a silent member.
+pub const CONVERGENCE_WAIT_MS: u64 = 60_000;
+
+/// `GET /v1/convergence`: the end of the wait.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Convergence {
+    /// Whether the awaited members hold this daemon's state, and have confirmed it since the request.
+    pub met: bool,
+    /// Members that do, including this one.
+    pub members: u64,
+    /// All members, online or not.
+    pub of: u64,
+    /// Online members that differ or haven't answered.
+    pub differing: Vec<String>,
+    /// Members that are down or stopped.
+    pub missing: Vec<String>,
+    /// This daemon's live keys.
+    pub keys: u64,
+    /// The digest of its state.
+    pub digest: Digest,
+    /// How long the wait took.
+    pub after_ms: u64,
+}

@@ -1,0 +1,111 @@
+use super::Context;
+use crate::output::Tone;
+use crate::time::{duration, now_unix_ms, to_ms};
+use crate::{End, choose, daemon};
+use chinwag_api::client::Heard;
+use chinwag_api::event::Level;
+use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent};
+use chinwag_base::key::printable;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Past events that `--follow` shows first, unless `--since` is given.
+const TAIL: usize = 20;
+
+/// Show the daemon's log: members, writes, conflicts, convergence
+///
+/// It works however the daemon was started, and whatever its --log says. The daemon keeps about 10,000 events from info up,
+/// also over restarts, and the last 1,000 at debug. Events of single writes and requests at debug, and all at trace, exist only
+/// while they are followed. If no daemon runs, this shows what the last one has left in its data directory.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LogsArgs {
+    /// Show the last 20 events, then new ones as they happen
+    #[arg(long, short)]
+    follow: bool,
+    /// Show the events of this last time span, such as 10m or 1h
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    since: Option<Duration>,
+    /// Show events from this level up
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = levels())]
+    level: Level,
+    /// Show the log of the daemon with this data directory, whether it runs or not
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+}
+
+fn levels() -> impl TypedValueParser<Value = Level> {
+    PossibleValuesParser::new(Level::ALL.map(Level::as_str))
+        .try_map(|name| Level::ALL.into_iter().find(|level| level.as_str() == name).ok_or("no such level"))
+}
+
+impl LogsArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+        let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
+        let running = match &self.data {
+            Some(data) => choose::find_at(data, &context.runtime)?,
+            None => choose::find(&context.global, &context.runtime)?,
+        };
+        let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
+        match (running, &self.data) {
+            (Some(client), _) => self.ask(context, &client, since).await?,
+            (None, Some(data)) => self.read(context, data, since)?,
+            // The default directory may be another daemon's.
+            (None, None) if is_chosen => self.ask(context, &context.client()?, since).await?,
+            (None, None) => self.read(context, &daemon::default_dir()?, since)?,
+        }
+        Ok(Exit::Yes)
+    }
+
+    async fn ask(&self, context: &mut Context, client: &Client, since: u64) -> Result<(), End> {
+        let mut events =
+            client.events_of(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) }).await?;
+        let mut past = Vec::new();
+        while let Heard::Event(event) = events.next().await? {
+            past.push(event);
+        }
+        let skipped = if self.follow && self.since.is_none() { past.len().saturating_sub(TAIL) } else { 0 };
+        past[skipped..].iter().try_for_each(|event| show(context, event))?;
+        if !self.follow {
+            return Ok(());
+        }
+        loop {
+            match events.next().await? {
+                Heard::Event(event) => show(context, &event)?,
+                Heard::Reset(reset) => {
+                    if !context.out.json(&reset)? {
+                        let text = context.out.paint_prose(Tone::Warning, &printable(&reset.message));
+                        context.out.say(&text)?;
+                    }
+                }
+                Heard::Ready(_) => {}
+            }
+        }
+    }
+
+    /// Shows what a daemon has left in its data directory.
+    fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), End> {
+        let none_runs = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
+        let events = daemon::kept_events(data).map_err(|error| {
+            none_runs().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
+        })?;
+        let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);
+        wanted.try_for_each(|event| show(context, event))?;
+        if self.follow || self.level < Level::Info {
+            return Err(none_runs()
+                .because("only past events from info up are kept")
+                .hint("chinwag up -d")
+                .into());
+        }
+        Ok(context.out.say(&none_runs().message)?)
+    }
+}
+
+fn show(context: &mut Context, event: &NodeEvent) -> Result<(), End> {
+    let out = &mut context.out;
+    if !out.json(event)? {
+        let style = daemon::Style { local_time: out.is_terminal(), color: out.has_color() };
+        out.line(&daemon::line(event, style))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,45 @@
+use super::Context;
+use crate::time::{timeout, to_ms};
+use crate::{End, text};
+use chinwag_api::{Convergence, ConvergenceQuery, Exit};
+use std::time::Duration;
+
+/// Wait until all members hold the same state
+///
+/// Each member is compared anew, so a write that any of them acknowledged before this command is here when it succeeds. The
+/// exit code is 1 if the time is over first. Members that write without a pause never hold the same state.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WaitArgs {
+    /// Don't wait for members that are down or stopped
+    #[arg(long)]
+    online: bool,
+    /// Wait at most this long, such as 30s or 5m [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    timeout: Option<Duration>,
+}
+
+impl WaitArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+        let query = ConvergenceQuery { online: self.online, timeout_ms: self.timeout.map(to_ms) };
+        let reply = context.client()?.convergence(query).await?;
+        let out = &mut context.out;
+        if !out.json(&reply)? {
+            if reply.met { out.done(&line(&reply))? } else { out.say(&line(&reply))? }
+        }
+        Ok(if reply.met { Exit::Yes } else { Exit::No })
+    }
+}
+
+fn line(reply: &Convergence) -> String {
+    let after = text::time(Duration::from_millis(reply.after_ms));
+    let members = format!("{} of {}", reply.members, text::count(reply.of, "member"));
+    let mut parts = vec![match reply.met {
+        true => format!("converged on {members} after {after}"),
+        false => format!("not converged after {after}: on {members}"),
+    }];
+    for (names, state) in [(&reply.differing, "not in sync"), (&reply.missing, "offline")] {
+        parts.extend((!names.is_empty()).then(|| format!("{} {state}", text::names(names))));
+    }
+    parts.extend([text::count(reply.keys, "key"), format!("digest {:#}", reply.digest)]);
+    parts.join(" · ")
+}

@@ -1,0 +1,151 @@
+//! Past events, for `chinwag logs`.
+//!
+//! The log itself goes to standard error, which may be a terminal, a pipe or a service manager's journal. So the daemon keeps
+//! the latest events on its own, and those from `info` up also in a file with one JSON object a line. The file is never synced,
+//! and the daemon works without it.
+
+use crate::listeners::Told;
+use chinwag_api::NodeEvent;
+use chinwag_api::event::Level;
+use chinwag_base::WallTime;
+use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX};
+use std::collections::VecDeque;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// Bytes of the file from which it is written anew, with the events that are kept in memory.
+const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
+
+/// The latest events. Debug events have room of their own, so that they don't displace the others.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    lasting: Queue,
+    debug: Queue,
+    /// The number of the next event.
+    next: u64,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    events: VecDeque<Kept>,
+    bytes: usize,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Kept {
+    number: u64,
+    at_unix_ms: u64,
+    level: Level,
+    told: Told,
+}
+
+impl Backlog {
+    /// Keeps an event, encoded as `told`, unless it is at `trace`.
+    pub(super) fn push(&mut self, event: &NodeEvent, told: Told) {
+        let (queue, bytes_max) = match event.level {
+            Level::Trace => return,
+            Level::Debug => (&mut self.debug, BACKLOG_DEBUG_BYTES_MAX),
+            Level::Info | Level::Warn | Level::Error => (&mut self.lasting, BACKLOG_BYTES_MAX),
+        };
+        queue.bytes += told.frame().len();
+        queue.events.push_back(Kept {
+            number: self.next,
+            at_unix_ms: event.at_unix_ms,
+            level: event.level,
+            told,
+        });
+        self.next += 1;
+        while queue.bytes > bytes_max
+            && let Some(oldest) = queue.events.pop_front()
+        {
+            queue.bytes -= oldest.told.frame().len();
+        }
+    }
+
+    /// The events from `level` up since a time, oldest first.
+    pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<Told> {
+        let all = self.lasting.events.iter().chain(&self.debug.events);
+        let mut found: Vec<&Kept> =
+            all.filter(|kept| kept.level >= level && kept.at_unix_ms >= since.unix_ms()).collect();
+        found.sort_by_key(|kept| kept.number);
+        found.into_iter().map(|kept| kept.told.clone()).collect()
+    }
+
+    /// The events for the file, from the number `first` on.
+    pub(super) fn lasting_from(&self, first: u64) -> Vec<Kept> {
+        let events = &self.lasting.events;
+        events.range(events.partition_point(|kept| kept.number < first)..).cloned().collect()
+    }
+}
+
+/// The file of a backlog.
+#[derive(Debug)]
+pub(super) struct BacklogFile {
+    path: PathBuf,
+    /// The number of the first event that it lacks.
+    next: u64,
+    /// Its size; `None` if its end may be torn, so that it must be written anew.
+    bytes: Option<usize>,
+}
+
+impl BacklogFile {
+    /// The file at `path`, and the events in it.
+    pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
+        let text = read_bytes(&path).unwrap_or_default();
+        let mut backlog = Backlog::default();
+        parse(&text).for_each(|event| backlog.push(&event, Told::of_event(&event)));
+        let bytes = text.ends_with(b"\n").then_some(text.len());
+        (BacklogFile { path, next: backlog.next, bytes }, backlog)
+    }
+
+    /// Appends the new events, which `events_from` returns by their first number. After a failure the next call writes all.
+    pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Kept>) {
+        let new = events_from(self.next);
+        if new.is_empty() {
+            return;
+        }
+        let text = lines(&new);
+        let grown = self.bytes.map(|bytes| bytes + text.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
+        let append = || OpenOptions::new().append(true).open(&self.path)?.write_all(text.as_bytes());
+        let (written, bytes) = match grown {
+            Some(bytes) if append().is_ok() => (new, Some(bytes)),
+            _ => {
+                let all = events_from(0);
+                let text = lines(&all);
+                (all, self.replace(&text).ok().map(|()| text.len()))
+            }
+        };
+        self.bytes = bytes;
+        self.next = written.last().map_or(self.next, |last| last.number + 1);
+    }
+
+    fn replace(&self, text: &str) -> io::Result<()> {
+        let new = self.path.with_extension("new");
+        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new);
+        let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+        // On a full disk the store needs the space.
+        written.and_then(|()| fs::rename(&new, &self.path)).inspect_err(|_| drop(fs::remove_file(&new)))
+    }
+}
+
+fn lines(events: &[Kept]) -> String {
+    events.iter().flat_map(|kept| [kept.told.json(), "\n"]).collect()
+}
+
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Skips damaged lines.
+fn parse(text: &[u8]) -> impl Iterator<Item = NodeEvent> {
+    text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok())
+}
+
+/// The events in a backlog's file, oldest first.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<NodeEvent>> {
+    Ok(parse(&read_bytes(path)?).collect())
+}

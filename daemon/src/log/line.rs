@@ -1,0 +1,150 @@
+//! An event as a line of text: the same in the log, in `chinwag logs` and in `chinwag lab`.
+//!
+//! JSON has plain numbers and full ids. For people, a line shortens the fields by their names:
+//!
+//! | JSON | text |
+//! |---|---|
+//! | `"away_ms":52000` | `away=52s` |
+//! | `"members":2,"of":3` | `members=2/3` |
+//! | `"from":["ada","cleo"]` | `from=ada,cleo` |
+//! | `"id":"12D3KooW…"` | left out, because the name is there |
+
+use chinwag_api::NodeEvent;
+use chinwag_api::event::Level;
+use chinwag_base::key::printable;
+use jiff::{Timestamp, Zoned};
+use serde_json::Value;
+
+/// Characters to which the names of events are padded, so that the fields of the frequent ones line up.
+const NAME_WIDTH: usize = 15;
+
+/// How a line looks. The default is for files and pipes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Style {
+    /// Local time, with the date unless it is today's. Otherwise RFC 3339 in UTC.
+    pub local_time: bool,
+    /// ANSI colours.
+    pub color: bool,
+}
+
+/// The line of an event, without a line break. No text of the event can control a terminal.
+pub fn line(event: &NodeEvent, style: Style) -> String {
+    let paint = |sgr: &str, text: &str| match style.color && !sgr.is_empty() {
+        true => format!("\x1b[{sgr}m{text}\x1b[0m"),
+        false => text.to_owned(),
+    };
+    const FAINT: &str = "2";
+    let (of_level, of_name) = match event.level {
+        Level::Trace | Level::Debug => (FAINT, FAINT),
+        Level::Info if event.event == "converged" => ("32", "1;32"),
+        Level::Info => ("32", ""),
+        Level::Warn => ("33", "1;33"),
+        Level::Error => ("31", "1;31"),
+    };
+    let at = time(event.at_unix_ms, style.local_time.then(Zoned::now).as_ref());
+    let level = format!("{:<5}", event.level.as_str().to_uppercase());
+    let name = format!("{:<NAME_WIDTH$}", printable(&event.event));
+    let mut line = format!("{} {} {}", paint(FAINT, &at), paint(of_level, &level), paint(of_name, &name));
+    for (field, value) in &event.fields {
+        let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
+            ("id", _) => continue,
+            ("of", _) if value.is_number() => {
+                line += &format!("/{value}");
+                continue;
+            }
+            (_, Some((field, ms))) => (field, duration(ms)),
+            (field, None) => (field, text(value)),
+        };
+        line += &format!(" {}{value}", paint(FAINT, &format!("{}=", printable(field))));
+    }
+    line.trim_end().to_owned()
+}
+
+/// A value as it stands in a line: quoted where it would run into the next field.
+fn text(value: &Value) -> String {
+    let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let text = match value {
+        Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
+        value => plain(value),
+    };
+    if text.is_empty() || text.contains([' ', '"', '=']) {
+        format!("\"{}\"", printable(&text.replace('"', "\\\"")))
+    } else {
+        printable(&text).into_owned()
+    }
+}
+
+/// `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`, `3h05m`, `2d04h`.
+fn duration(ms: f64) -> String {
+    let s = (ms / 1_000.0).round() as u64;
+    match ms {
+        _ if ms > 0.0 && ms < 0.95 => format!("{ms:.1}ms"),
+        _ if ms < 999.5 => format!("{ms:.0}ms"),
+        _ if ms < 9_950.0 => format!("{:.1}s", ms / 1_000.0),
+        _ if s < 60 => format!("{s}s"),
+        _ if s < 3_600 => format!("{}m{:02}s", s / 60, s % 60),
+        _ if s < 86_400 => format!("{}h{:02}m", s / 3_600, s / 60 % 60),
+        _ => format!("{}d{:02}h", s / 86_400, s / 3_600 % 24),
+    }
+}
+
+/// In the time zone of `now`, or else in UTC.
+fn time(unix_ms: u64, now: Option<&Zoned>) -> String {
+    let at = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    let at = at.unwrap_or(Timestamp::MAX);
+    let Some(now) = now else { return format!("{at:.3}") };
+    let at = at.to_zoned(now.time_zone().clone());
+    let date = match (at.date() == now.date(), at.year() == now.year()) {
+        (true, _) => "",
+        (false, true) => "%-d %b ",
+        (false, false) => "%-d %b %Y ",
+    };
+    at.strftime(&format!("{date}%H:%M:%S.%3f")).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::tz::{TimeZone, offset};
+    use serde_json::json;
+
+    const AT_MS: u64 = 1_700_000_001_234;
+
+    fn event(name: &str, fields: Value) -> NodeEvent {
+        let Value::Object(fields) = fields else { panic!("{fields}") };
+        NodeEvent { at_unix_ms: AT_MS, level: Level::Info, event: name.into(), fields }
+    }
+
+    #[test]
+    fn a_line_shortens_numbers_and_lists_and_leaves_out_ids() {
+        let fields =
+            json!({"members": 2, "of": 3, "missing": ["ada", "cleo"], "id": "12D3", "after_ms": 52_300});
+        assert_eq!(
+            line(&event("sync.partial", fields), Style::default()),
+            "2023-11-14T22:13:21.234Z INFO  sync.partial    members=2/3 missing=ada,cleo after=52s"
+        );
+        let durations = [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(duration);
+        assert_eq!(durations, ["0ms", "0.4ms", "140ms", "6.1s", "4m12s", "3h05m", "365d00h"]);
+    }
+
+    #[test]
+    fn values_stay_on_their_line() {
+        assert_eq!(text(&json!("plain")), "plain");
+        assert_eq!(text(&json!("two words")), "\"two words\"");
+        assert_eq!(text(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");
+        assert_eq!(text(&json!(["a b", "c\n"])), "\"a b,c\\n\"");
+        assert_eq!(text(&json!("")), "\"\"");
+        assert_eq!(text(&json!(7)), "7");
+    }
+
+    #[test]
+    fn a_terminal_gets_local_time_and_colour() {
+        let zone = TimeZone::fixed(offset(1));
+        let now = |ms| Timestamp::from_millisecond(ms).unwrap().to_zoned(zone.clone());
+        assert_eq!(time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
+        assert_eq!(time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
+        assert!(time(u64::MAX, None).starts_with("9999-12-"));
+        let colored = line(&event("converged", json!({})), Style { local_time: true, color: true });
+        assert!(colored.contains("\x1b[1;32mconverged"), "{colored}");
+    }
+}

@@ -1,0 +1,92 @@
+//! The numbers of writes that go each way when members meet again.
+
+use super::world::*;
+use crate::{Convergence, Event, Input};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The catch-ups of a node that moved anything: the number of peers, and of writes received and sent.
+fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
+    let events = world.events.iter().filter(|(_, at, _)| *at == node);
+    let all = events.filter_map(|(_, _, event)| match event {
+        Event::CaughtUp { peers, received, sent, .. } => Some((peers.len(), *received, *sent)),
+        _ => None,
+    });
+    all.filter(|(_, received, sent)| received + sent > 0).collect()
+}
+
+/// Node 2 is cut off and has made five writes; the others have made two each.
+fn apart(seed: u64) -> World {
+    let mut world = World::new(3, seed);
+    world.run(5 * SECOND);
+    world.write(2, vec![set("before", "v")]);
+    world.run(5 * SECOND);
+    world.partition(&[2]);
+    for (n, node) in [0, 0, 1, 1, 2, 2, 2, 2, 2].into_iter().enumerate() {
+        world.write(node, vec![set(&format!("k{n}"), "v")]);
+    }
+    world.run(30 * SECOND);
+    world
+}
+
+#[test]
+fn both_sides_of_a_partition_count_the_same_writes() {
+    for seed in 0..10 {
+        let mut world = apart(seed);
+        world.connect_all();
+        world.run(5 * SECOND);
+        let counted = [0, 1, 2].map(|node| catch_ups(&world, node));
+        assert_eq!(counted, [[(1, 5, 4)], [(1, 5, 4)], [(2, 4, 5)]], "seed {seed}");
+    }
+}
+
+#[test]
+fn writes_that_another_member_delivered_first_count_as_sent() {
+    let mut world = apart(1);
+    world.connect(0, 2);
+    world.run_until(SECOND, "node 2 has all writes", |w| w.gossip(2).replica().len() == 10);
+    world.connect(1, 2);
+    world.run(5 * SECOND);
+    assert_eq!([1, 2].map(|node| catch_ups(&world, node)), [[(1, 5, 4)], [(2, 4, 5)]]);
+}
+
+#[test]
+fn a_peer_that_has_lost_its_disk_is_sent_all_writes_of_others() {
+    let mut world = World::new(2, 3);
+    world.run(5 * SECOND);
+    world.write(0, vec![set("a", "v"), set("b", "v")]);
+    world.run(5 * SECOND);
+    world.crash(1);
+    world.lose_disk(1);
+    world.start(1);
+    world.connect_all();
+    world.run(10 * SECOND);
+    assert_eq!([0, 1].map(|node| catch_ups(&world, node)), [[(1, 0, 2)], [(1, 2, 0)]]);
+}
+
+#[test]
+fn a_catch_up_that_makes_no_progress_ends_without_counting_writes_as_sent() {
+    let mut world = apart(4);
+    world.set_disk_full(2, true);
+    world.connect_all();
+    world.run(60 * SECOND);
+    assert_eq!(catch_ups(&world, 0), [(1, 5, 0)]);
+}
+
+#[test]
+fn convergence_since_a_moment_needs_a_new_exchange_with_each_member() {
+    let mut world = World::new(8, 5);
+    world.run(5 * SECOND);
+    let since = world.hosts.now();
+    world.write(1, vec![set("k", "v")]);
+    assert!(world.gossip(0).is_converged(), "node 0 doesn't know of the write yet");
+    assert!(matches!(world.gossip(0).convergence_since(since), Convergence::Differing { .. }));
+    // Rounds alone would take at least seven seconds.
+    for _ in 0..20 {
+        world.handle(0, Input::CompareAll { since });
+        world.run(SECOND / 20);
+    }
+    assert_eq!(world.gossip(0).convergence_since(since), Convergence::All);
+    assert!(world.read(0, "k").is_some());
+}

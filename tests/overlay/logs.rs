@@ -1,0 +1,94 @@
+//! `chinwag logs` and `chinwag wait`.
+
+use crate::harness::{Ground, PATIENCE, eventually, set, so};
+use chinwag_api::NodeEvent;
+use std::process::Stdio;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+/// Standard error shows nothing of what these tests look for.
+const QUIET: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
+
+#[tokio::test]
+async fn logs_shows_past_events_over_a_restart_and_without_a_daemon() {
+    let ground = Ground::new();
+    let [mut ada] = ground.overlay_with(["ada"], &QUIET).await;
+    ada.write(vec![set("pin", "secret")]).await.unwrap();
+    ada.terminate();
+    ada.ended().await;
+    let data = ada.data.display().to_string();
+    let stopped = ground.cli(["logs", "--data", &data]).await.exits(0).says("no daemon runs");
+    assert!(
+        stopped.out.contains("key=pin op=set") && stopped.out.ends_with("daemon.stopped\n"),
+        "{stopped:?}"
+    );
+    ground.cli(["logs", "-f", "--data", &data]).await.exits(3);
+
+    ada.start_again().await;
+    let running = ground.type_in("logs").await.exits(0).out;
+    assert!(running.starts_with(&stopped.out) && !running.contains("secret"), "{running}");
+    assert!(!ground.type_in("logs --since 0s").await.exits(0).out.contains("key=pin"));
+    assert!(!ground.type_in("logs --level warn").await.exits(0).out.contains("INFO"));
+    let json = ground.type_in("logs --since 1h --json").await.exits(0).out;
+    let events: Vec<NodeEvent> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(events.iter().any(|event| event.event == "write.local" && event.fields["key"] == "pin"));
+    assert_eq!(ada.log(), "");
+}
+
+#[tokio::test]
+async fn following_at_debug_needs_no_restart() {
+    let ground = Ground::new();
+    let [ada] = ground.overlay_with(["ada"], &QUIET).await;
+    let mut command = tokio::process::Command::from(ground.chinwag());
+    command.args(["logs", "-f", "--level", "debug"]).stdout(Stdio::piped()).kill_on_drop(true);
+    let mut follower = command.spawn().unwrap();
+    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+    let mut until = async |text: &str| {
+        let found = async { while !lines.next_line().await.unwrap().unwrap().contains(text) {} };
+        tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("no line has {text:?}"));
+    };
+    until("daemon.started").await;
+    ada.write(vec![set("k", "v")]).await.unwrap();
+    until("DEBUG write.applied").await;
+    until("INFO  write.local").await;
+}
+
+#[tokio::test]
+async fn the_health_of_a_daemon_reaches_the_stream_of_events() {
+    let ground = Ground::new();
+    let [ada] = ground.overlay_with(["ada"], &QUIET).await;
+    let mut events = ada.client.events().await.unwrap();
+    eventually("the data directory is deleted", async || {
+        so(std::fs::remove_dir_all(&ada.data).is_ok(), || "the daemon has just written a file".into())
+    })
+    .await;
+    let unhealthy = async {
+        use chinwag_api::client::Heard;
+        while !matches!(events.next().await.unwrap(), Heard::Event(event) if event.event == "daemon.unhealthy")
+        {
+        }
+    };
+    tokio::time::timeout(PATIENCE, unhealthy).await.expect("daemon.unhealthy is an event");
+}
+
+#[tokio::test]
+async fn wait_returns_when_the_members_have_confirmed_the_same_state() {
+    let ground = Ground::new();
+    let [ada, bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+    ada.write(vec![set("k", "v")]).await.unwrap();
+    let all = ground.type_in("-n bob wait").await.exits(0).out;
+    assert!(all.contains("converged on 3 of 3 members") && all.contains("1 key"), "{all}");
+
+    // Its last summary still equals bob's.
+    cleo.pause();
+    ground.type_in("-n bob wait --timeout 1s").await.exits(1).says("cleo");
+    cleo.resume();
+    cleo.terminate();
+    cleo.ended().await;
+    bob.comes_to_see("cleo", chinwag_api::MemberState::Stopped).await;
+    ground.type_in("-n bob wait --timeout 1s").await.exits(1).says("cleo offline");
+    let online = ground.type_in("-n bob wait --online --json").await.exits(0).json();
+    assert!(online["members"] == 2 && online["of"] == 3 && online["missing"][0] == "cleo", "{online}");
+
+    let (waited, ()) = tokio::join!(ground.type_in("-n bob wait"), cleo.start_again());
+    waited.exits(0);
+}
