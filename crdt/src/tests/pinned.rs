@@ -118,11 +118,11 @@ fn digests_and_messages_are_unchanged() {
     let entries = Digest::of("entries", &encoded).to_string();
     assert!(doomed.iter().sum::<usize>() > 10, "{doomed:?}");
     let pinned = [
-        "4ef87344b42f7dbd 404fa870f801282b 439bef1e6c3539da f7ffcb16ceca3e50 7754786ee2697bc3",
-        "2435aa23f6288022 8eaebe224d1e9297 b10fc0b3660e8611 785b6bb416ab2400 dffb92ce0a4fec4b",
-        "d9badecfa053aeaf8f3f6d36f9d7cbc5",
+        "44a56305e417c5a6 fc2541320f15c235 231787e35fd6c8ef 3a93e424c26645e8 fc1d0cd87b27aa2f",
+        "c0133f850710f07d 39df54ca3e34aaee 294118e46c7e700f e1c48029e849ee98 104ef7492471eb8c",
+        "63e6327b6191810564bdb2c79495e4ea",
         "d6eef4a7ed738e6d515f40719dc173b7",
-        "0924101ae06b52ccea737d8888566139",
+        "1eeee0f85abaecdc2f0eabf7a29211eb",
     ];
     assert_eq!([before.join(" "), after.join(" "), entries, told, digest], pinned);
 }
