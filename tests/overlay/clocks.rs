@@ -63,3 +63,19 @@ async fn a_home_restored_after_a_start_with_the_clock_ahead_is_a_member_again() 
     assert_eq!(alpha.get("back").await, Ok(register("yes")));
     assert!(!beta.told("self.outdated").is_empty() && beta.told("self.conflict").is_empty());
 }
+
+#[tokio::test]
+async fn a_ttl_elapses_over_processes_that_each_run_for_less() {
+    let ground = Ground::new();
+    let [mut alpha] = ground.overlay(["alpha"]).await;
+    ground.type_in("set booking room7 --ttl 5s").await.exits(0);
+    eventually("the value is deleted", async || {
+        stop(&mut alpha).await;
+        alpha.start_again().await;
+        // Long enough for one round of deletions.
+        tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
+        let keys = alpha.status().await.keys;
+        so(keys == 0, || format!("{keys} keys"))
+    })
+    .await;
+}

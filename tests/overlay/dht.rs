@@ -5,7 +5,7 @@ use crate::settings::is_long;
 use chinwag_api::client::file;
 use chinwag_api::{
     BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtRow,
-    DhtVerdict, DhtWrite, Kind,
+    DhtVerdict, DhtWrite, Kind, MemberState,
 };
 use chinwag_base::limits::RECORD_BYTES_MAX;
 use redb::{Database, ReadableTable, TableDefinition};
@@ -344,6 +344,7 @@ async fn one_of_two_members_serves_records_after_the_other_stops() {
     let [a, _b] = ground.overlay(["a", "b"]).await;
     ground.type_in("-n a dht put motto hello --w 2").await.exits(0);
     ground.type_in("-n b stop").await.exits(0);
+    a.comes_to_see("b", MemberState::Stopped).await;
     assert_eq!(get(&a, "motto").await, Ok(register("hello")));
     put(&a, "motto", "bye").await;
 }
@@ -354,6 +355,7 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
     let [desk, mut travel] = ground.overlay(["desk", "travel"]).await;
     ground.type_in("-n travel dht get ticket").await.exits(1);
     ground.type_in("-n travel stop").await.exits(0);
+    desk.comes_to_see("travel", MemberState::Stopped).await;
     put(&desk, "ticket", "42").await;
     ground.type_in("-n desk stop").await.exits(0);
     travel = ground.start(&travel.name).await;
