@@ -62,15 +62,15 @@ fn the_fast_profile_is_fast() {
 #[test]
 fn a_verdict_is_accepted_without_delay() {
     for profile in [Profile::Fast, Profile::Lan, Profile::Wan] {
-        let mut delays = [1, 2, 3, 4, 5].map(|seed| {
-            let mut network = Network::grown(profile, seed, 16, s(20));
+        let mut delays = std::array::from_fn::<_, 21, _>(|seed| {
+            let mut network = Network::grown(profile, seed as u64, 16, s(20));
             network.vanish(2);
             let known = |n: &Network, a: usize| n.state(a, 2) == Some(State::Down);
             network.wait_for(s(15), |n| n.running().iter().any(|&a| known(n, a)));
             network.wait_for(ms(300), |n| n.running().iter().all(|&a| known(n, a)))
         });
         delays.sort();
-        assert!(delays[2] <= ms(150), "{profile:?}: {delays:?}");
+        assert!(delays[delays.len() / 2] <= ms(150), "{profile:?}: {delays:?}");
     }
 }
 
