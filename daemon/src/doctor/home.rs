@@ -74,6 +74,8 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
         Ok(Some(papers)) => {
             findings.extend(id.map(|id| examine_papers(&papers, id)));
             findings.push(root(&home, papers.overlay()));
+            let members = crate::members_file::read(&home.members_path(), papers.overlay());
+            findings.extend(members.err().map(|failure| of_failure("members", &failure)));
         }
         Ok(None) => findings.push(
             Finding::unknown("grant", "this node belongs to no overlay yet")
