@@ -51,7 +51,8 @@ const SUPERSEDED: &str = "superseded";
 const PAPERS_FORMAT: u64 = 2;
 
 /// The data of a member, which moves to an archive when it leaves.
-const ARCHIVED: [&str; 6] = ["store.redb", "store.journal", "records.redb", "history", "ages", "snapshots"];
+const ARCHIVED: [&str; 7] =
+    ["store.redb", "store.journal", "store.end", "records.redb", "history", "ages", "snapshots"];
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
