@@ -51,7 +51,9 @@ impl Membership {
         let first = *missed.first()?;
         // One that was not heard since the start may have been gone before.
         let fell_silent = missed.iter().filter(|id| self.detector.heard(id).is_some());
-        let has_network = !self.me.identity().addresses.iter().all(Address::is_loopback);
+        // Docker's bridge keeps its address while the machine is offline.
+        let is_local = |at: &Address| at.is_loopback() || at.network() == address::Network::Bridge;
+        let has_network = !self.me.identity().addresses.iter().all(is_local);
         let is_offline = !has_network || fell_silent.count() > 1;
         Some(Isolation { silent, is_offline, missed: missed.len(), first })
     }

@@ -49,6 +49,8 @@ fn of_two_members_neither_can_tell_which_is_gone() {
     let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
     network.handle(0, Input::Addresses(loopback));
     assert!(network.isolation(0).unwrap().is_offline);
+    network.handle(0, Input::Addresses(vec!["/ip4/172.17.0.1/tcp/7171".parse().unwrap()]));
+    assert!(network.isolation(0).unwrap().is_offline, "a bridge to containers is no network");
 }
 
 #[test]
