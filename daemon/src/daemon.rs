@@ -108,6 +108,7 @@ impl Daemon {
     pub async fn start(config: Config) -> Result<Handle, Failure> {
         let home = Home::open(&config.data)?;
         home.check_not_superseded()?;
+        unattended::check_not_left(&home, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let name = claim.as_ref().map_or_else(|| config.name.clone(), |c| c.name().clone());

@@ -45,6 +45,8 @@ use std::time::{Duration, Instant};
 const ENDING_MAX: Duration = Duration::from_millis(400);
 /// Size limit of keys and papers. A grant takes less than a kilobyte, so a larger file is damaged.
 const PAPERS_BYTES_MAX: u64 = 64 * 1024;
+/// The start of the name of a directory with the data of a member that has left.
+const ARCHIVE_PREFIX: &str = "left-";
 /// The file that marks a directory whose copy has taken its place.
 const SUPERSEDED: &str = "superseded";
 /// The version of `overlay.toml`.
@@ -394,7 +396,14 @@ impl Home {
 
     /// The directory to which [`Home::archive`] moves the data of the member `id`.
     pub(crate) fn archive_path(&self, id: NodeId) -> PathBuf {
-        self.dir.join(format!("left-{}", crate::names::suffix(&id)))
+        self.dir.join(format!("{ARCHIVE_PREFIX}{}", crate::names::suffix(&id)))
+    }
+
+    /// A directory that [`Home::archive`] has made, if there is one.
+    pub(crate) fn find_archive(&self) -> Option<PathBuf> {
+        let mut entries = fs::read_dir(&self.dir).ok()?.filter_map(Result::ok);
+        let archive = entries.find(|entry| entry.file_name().to_string_lossy().starts_with(ARCHIVE_PREFIX));
+        archive.map(|entry| entry.path())
     }
 
     /// Moves the data of the member `id`, which has left its overlay, to a directory of its own, and erases its key. The next start

@@ -5,7 +5,7 @@
 //! other addresses after a restart, the file is the only place where they find each other.
 
 use crate::clock;
-use crate::config::{JoinBy, parse_invite};
+use crate::config::{Config, JoinBy, parse_invite};
 use crate::daemon::Shared;
 use crate::engine::Engine;
 use crate::events::EventLog;
@@ -41,6 +41,25 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(5);
 const FIND_WITHIN: Duration = Duration::from_secs(5);
 /// The longest pause between two searches for an inviter that does not answer.
 const FIND_EVERY_MAX: Duration = Duration::from_secs(300);
+
+/// Keeps a supervisor that restarts the daemon from undoing `chinwag leave`: `--join @FILE` would join again, and `--init` would
+/// found a second overlay of the same name. A daemon that leaves on every TERM is meant to join on every start.
+///
+/// # Errors
+/// A usage error, after which a service is not restarted, if the home has left its overlay and one of these flags is set.
+pub(crate) fn check_not_left(home: &Home, config: &Config) -> Result<(), Failure> {
+    let undone = match (&config.init, &config.join) {
+        (Some(name), _) => format!("--init would found a new overlay that is also named {name}"),
+        (_, Some(JoinBy::File(path))) if !config.leave_on_terminate => {
+            format!("--join would join again by the invite in {}", path.display())
+        }
+        _ => return Ok(()),
+    };
+    let (None, Some(archive)) = (home.papers()?, home.find_archive()) else { return Ok(()) };
+    Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
+        .because(undone)
+        .hint(format!("if that is meant, move {} out of the data directory", archive.display())))
+}
 
 /// Founds the overlay `name`, unless this home belongs to it already.
 ///
@@ -241,6 +260,26 @@ mod tests {
         assert_eq!(home.papers().unwrap(), Some(papers), "the second start changes nothing");
         let refused = found(&home, &other).unwrap_err();
         assert_eq!(refused.kind, Kind::HasOverlay);
+    }
+
+    #[test]
+    fn a_restart_does_not_undo_a_leave() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::open(dir.path()).unwrap();
+        let name: OverlayName = "home".parse().unwrap();
+        let plain = Config::new(dir.path(), "ada".parse().unwrap());
+        let founds = Config { init: Some(name.clone()), ..plain.clone() };
+        let joins = Config { join: Some(JoinBy::File("invite".into())), ..plain.clone() };
+        let transient = Config { leave_on_terminate: true, ..joins.clone() };
+        let starts =
+            || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&home, config).is_ok());
+        assert_eq!(starts(), [true; 4]);
+
+        found(&home, &name).unwrap();
+        home.archive(home.identity().unwrap().unwrap().id()).unwrap();
+        assert_eq!(starts(), [true, false, false, true]);
+        found(&home, &name).unwrap();
+        assert_eq!(starts(), [true; 4], "it is a member again");
     }
 
     #[test]
