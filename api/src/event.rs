@@ -94,7 +94,8 @@ pub struct Change {
     /// What happened.
     #[serde(flatten)]
     pub what: What,
-    /// The name of the member that wrote it; of a removal that a whole cell showed, of the member that told the cell.
+    /// The name of the member that wrote it; of a removal that a whole cell showed, of the member that told the cell; of a value
+    /// that is hidden or shown again because of its lease, of the answering member.
     pub origin: String,
     /// How long ago it was written, by the two clocks; zero where they disagree.
     pub age_ms: u64,

@@ -1,7 +1,7 @@
 //! An entry: one row of the log, as sent between replicas and stored on disk.
 
 use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
-use crate::{Dot, Dots, Hlc, Lease, Lent};
+use crate::{Dot, Dots, Hlc, Kind, Lease, Lent};
 use chinwag_base::limits::{CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, LIVES_MAX, REMOVED_DOTS_MAX};
 use chinwag_base::{Key, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,20 @@ pub struct Run {
     pub plus: u64,
     /// Sum of the absolute values of the negative increments.
     pub minus: u64,
+}
+
+impl Effect {
+    /// The kind that it writes; `None` for a delete, which may be of any kind.
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        match self {
+            Effect::Set { .. } => Some(Kind::Register),
+            Effect::Add { .. } | Effect::Remove => Some(Kind::Set),
+            Effect::Enable => Some(Kind::Flag),
+            Effect::Count { .. } | Effect::Reset { .. } => Some(Kind::Counter),
+            Effect::Lend { lent, .. } => lent.effect().kind(),
+            Effect::Delete => None,
+        }
+    }
 }
 
 impl Run {

@@ -142,6 +142,10 @@ impl CellStore {
             new.iter().for_each(|part| cell.insert(Part::clone(part), account));
         });
         before.changes(key, gone, new, self.cell(key), changes);
+        // An element or a flag may have a hidden dot and a visible one. The changes don't mention the loss of either.
+        if !self.terms().hidden(self.cell(key)).is_empty() {
+            self.terms_mut().toggle(key);
+        }
     }
 
     /// Drops the markers of dots whose removal the cells include.

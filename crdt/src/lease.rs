@@ -26,7 +26,7 @@ mod ages;
 pub use ages::LeaseAges;
 
 use crate::account::{Account, Item};
-use crate::{Cell, Dot, Dots, Effect};
+use crate::{Cell, Dot, Dots, Effect, Read};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -165,6 +165,9 @@ pub(crate) struct Terms {
     elapsed: BTreeSet<Dot>,
     /// Leases that last as long as a process life, with their keys.
     lives: BTreeMap<Dot, Key>,
+    /// Keys whose visible content may differ from what the changes of entries and whole cells have described, each with
+    /// its content before entries that may have removed more than their change says.
+    toggled: BTreeMap<Key, Vec<Read>>,
 }
 
 /// When a lease is over at this replica.
@@ -188,6 +191,7 @@ const CLOCK_JITTER_MS: u64 = 1_000;
 impl Terms {
     pub(crate) fn exchange(&mut self, key: &Key, changes: &[LeaseChange]) {
         for &LeaseChange { dot, lease, is_added } in changes {
+            let was_over = self.is_over(dot, lease);
             match (lease, is_added) {
                 (Lease::Until { unix_ms: until, ttl_ms }, true) => {
                     self.insert(dot, key.clone(), End { until, arrived: self.uptime, ttl_ms });
@@ -195,6 +199,9 @@ impl Terms {
                 (Lease::Until { .. }, false) => self.remove(dot),
                 (Lease::Life, true) => drop(self.lives.insert(dot, key.clone())),
                 (Lease::Life, false) => drop(self.lives.remove(&dot)),
+            }
+            if was_over || self.is_over(dot, lease) {
+                self.toggle(key);
             }
         }
     }
@@ -225,11 +232,18 @@ impl Terms {
         self.due.extend(other.due);
         self.elapsed.extend(other.elapsed);
         self.lives.extend(other.lives);
+        self.toggled.extend(other.toggled);
     }
 
     /// The wall clock reads `now`.
     pub(crate) fn pass_time(&mut self, now: u64) {
         if now > self.now || self.now - now > CLOCK_JITTER_MS {
+            let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
+            for (_, dot) in self.until.range(from..to) {
+                if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
+                    self.toggled.entry(key.clone()).or_default();
+                }
+            }
             self.now = now;
         }
     }
@@ -237,16 +251,35 @@ impl Terms {
     pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
         if uptime > self.uptime {
             let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
-            self.elapsed.extend(elapsed.map(|((_, dot), _)| *dot));
+            for ((_, dot), key) in elapsed {
+                if self.elapsed.insert(*dot) {
+                    self.toggled.entry(key.clone()).or_default();
+                }
+            }
             self.uptime = uptime;
         }
     }
 
     pub(crate) fn set_present(&mut self, node: NodeId, life: Option<Generation>) {
-        match life {
-            Some(life) => drop(self.present.insert(node, life)),
-            None => drop(self.present.remove(&node)),
+        let before = match life {
+            Some(life) => self.present.insert(node, life),
+            None => self.present.remove(&node),
+        };
+        for generation in before.into_iter().chain(life).filter(|_| before != life) {
+            let writer = ReplicaId { node, generation };
+            for (_, key) in self.lives.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
+                self.toggled.entry(key.clone()).or_default();
+            }
         }
+    }
+
+    /// Notes a key as toggled, and returns the list of its earlier contents.
+    pub(crate) fn toggle(&mut self, key: &Key) -> &mut Vec<Read> {
+        self.toggled.entry(key.clone()).or_default()
+    }
+
+    pub(crate) fn take_toggled(&mut self) -> BTreeMap<Key, Vec<Read>> {
+        std::mem::take(&mut self.toggled)
     }
 
     /// Whether a process life is that of a present member.

@@ -20,14 +20,15 @@ use crate::staging::Staging;
 use crate::store::{CellStore, Stock};
 use crate::whole::{Checkpoint, Extent, Promise, Row, Session, Slice};
 use crate::{
-    Bundle, Change, Clock, Dot, Effect, Entry, Hlc, HlcClock, Lease, Lent, Op, OpError, Outcome, Refusal,
-    Replaced, Signer, Term, What,
+    Bundle, Change, Clock, Dot, Effect, Entry, Hlc, HlcClock, Lease, Lent, Op, OpError, Outcome, Read,
+    Refusal, Replaced, Signer, Term, What,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, LIVES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
     STATE_BYTES_MAX,
 };
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -320,6 +321,7 @@ impl Replica {
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
             let (key, dot, hlc) = (entry.key.clone(), entry.dot, entry.hlc);
+            self.note_other_kinds(&entry);
             let what = self.apply(&entry);
             let local = dot.replica == me;
             changes.push(Change { key, dot: Some(dot), hlc: Some(hlc), what, local });
@@ -620,6 +622,39 @@ impl Replica {
         if node != self.me.node {
             self.cells.terms_mut().set_present(node, life);
         }
+    }
+
+    /// The cells in which values may have been hidden, shown again or removed as hidden since the last call, which no [`Change`]
+    /// describes. Each comes with the contents that the changes so far may suggest: the stored one, including hidden values, and
+    /// the one before each entry that removed values of another kind.
+    pub fn take_toggled(&mut self) -> Vec<(Key, Vec<Read>)> {
+        let mut toggled = self.cells.terms_mut().take_toggled();
+        toggled.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
+        toggled.into_iter().collect()
+    }
+
+    /// A write also removes the values of other kinds that are hidden from its writer, and its change names only one kind.
+    fn note_other_kinds(&mut self, entry: &Entry) {
+        if entry.removed.is_empty() {
+            return;
+        }
+        let cell = self.cells.cell(&entry.key);
+        let kind = entry.effect.kind().or_else(|| cell.kinds().next());
+        if cell.leases().next().is_some() && cell.kinds().any(|other| Some(other) != kind) {
+            let before = cell.read();
+            self.cells.terms_mut().toggle(&entry.key).extend(before);
+        }
+    }
+
+    /// The visible content of one cell, without the fields beneath it, and whether the cell has hidden values too.
+    pub fn visible_cell(&self, key: &Key) -> (Option<Read>, bool) {
+        let shown = self.cells.shown(key);
+        (shown.read(), matches!(shown, Cow::Owned(_)))
+    }
+
+    /// The digest of one cell, including its hidden values.
+    pub fn cell_digest(&self, key: &Key) -> Digest {
+        self.cells.cell(key).sum
     }
 
     /// When the next lease ends by the wall clock.

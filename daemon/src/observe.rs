@@ -3,6 +3,7 @@
 //! There is no other source for them. The names of events and fields are stable, and the same in the log and the API.
 
 mod absences;
+mod hidden;
 mod row;
 mod throttle;
 mod writes;
@@ -24,6 +25,7 @@ use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
+use hidden::Hidden;
 use serde_json::{Value, json};
 use writes::WriteLog;
 
@@ -33,6 +35,7 @@ pub(crate) struct Observer {
     names: Names,
     log: EventLog,
     latest: Latest,
+    hidden: Hidden,
     absences: Absences,
     writes: WriteLog,
     /// Whether events have values and generations, which the checkers of tests need. A generation would help to guess a short
@@ -47,7 +50,7 @@ impl Observer {
         let mut names = Names::default();
         names.insert(me, &name);
         let (latest, absences, writes) = (Latest::default(), Absences::default(), WriteLog::new(log.clone()));
-        Observer { names, log, latest, absences, writes, is_private }
+        Observer { names, log, latest, hidden: Hidden::default(), absences, writes, is_private }
     }
 
     /// Notes the members that a starting node remembers: they aren't new when they appear.
@@ -91,7 +94,7 @@ impl Observer {
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
-                let changes = self.changes(at, change, *path, *age_ms, replica);
+                let changes = self.applied(at, change, *path, *age_ms, replica);
                 if let Some(dot) = change.dot {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
@@ -103,6 +106,10 @@ impl Observer {
                     self.log.count(WRITE_APPLIED);
                 }
                 self.writes.applied((now, at), change, (*path, *age_ms), replica, &self.names);
+            }
+            Event::Gossip(Gossip::Toggled { key, stored }) => {
+                let changes = self.toggled(at, key, stored, replica);
+                self.tell(at, self.row(event), changes);
             }
             Event::Gossip(gossip) => {
                 if matches!(gossip, Gossip::CaughtUp { .. } | Gossip::Converged { .. }) {
@@ -300,6 +307,9 @@ impl Observer {
                     None => row,
                 }
             }
+            Gossip::Toggled { key, .. } => {
+                Row::new(Level::Trace, "lease.toggled").with("key", key.to_string())
+            }
             Gossip::ExchangeDone { peer, equal, sent, received, after } => {
                 let level = if *equal { Level::Trace } else { Level::Debug };
                 Row::new(level, "sync.round")
@@ -392,6 +402,27 @@ impl Observer {
                 Row::new(Level::Error, "storage.failed").with("entries", *entries).with("why", why.as_str())
             }
         }
+    }
+
+    /// What a client sees of an applied entry or cell.
+    fn applied(
+        &mut self,
+        at: WallTime,
+        change: &chinwag_crdt::Change,
+        path: Path,
+        age_ms: u64,
+        replica: &Replica,
+    ) -> Vec<Change> {
+        let instead = self.hidden.applied(change, replica);
+        let visible = instead.as_deref().unwrap_or(std::slice::from_ref(change));
+        visible.iter().flat_map(|change| self.changes(at, change, path, age_ms, replica)).collect()
+    }
+
+    /// What a client sees when values are hidden or shown again. That is this member's decision, so it is the origin.
+    fn toggled(&mut self, at: WallTime, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
+        let visible = self.hidden.toggled(key, stored, replica);
+        let changes = visible.iter().flat_map(|change| self.changes(at, change, Path::Local, 0, replica));
+        changes.map(|change| Change { origin: self.name(&replica.me().node), ..change }).collect()
     }
 
     /// What a client sees of a change. All that a commit makes visible becomes visible at once, so where concurrent writes met,

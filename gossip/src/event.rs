@@ -1,7 +1,7 @@
 //! Events of the replicated state: the source of logs, metrics, `watch` and the simulator's checkers.
 
 use chinwag_base::{Digest, Key, NodeId};
-use chinwag_crdt::{Change, Dot};
+use chinwag_crdt::{Change, Dot, Read};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -16,6 +16,13 @@ pub enum Event {
         path: Path,
         /// Its age by its origin's wall clock and ours, in milliseconds; zero if the origin's clock is ahead.
         age_ms: u64,
+    },
+    /// Values of a cell may have been hidden or shown again, because a lease is over or their writer is down or back.
+    Toggled {
+        /// The key or field.
+        key: Key,
+        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_toggled`].
+        stored: Vec<Read>,
     },
     /// An exchange that we started is complete: we hold everything that the peer reported.
     ExchangeDone {

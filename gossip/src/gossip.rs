@@ -222,6 +222,9 @@ impl Gossip {
         self.catch_up.settle(cx, state);
         self.agreement.check(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
+        for (key, stored) in state.replica_mut().take_toggled() {
+            cx.event(Event::Toggled { key, stored });
+        }
     }
 
     /// Tells the parts which peers are known to hold more than before, or have another state.

@@ -666,3 +666,21 @@ async fn a_watch_ends_when_its_reader_does() {
     let ended = tokio::time::timeout(crate::harness::PATIENCE, watch.wait()).await;
     assert!(ended.expect("the watch ends").unwrap().success());
 }
+
+#[tokio::test]
+async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
+    use chinwag_api::{Watched, What};
+    let ground = Ground::new();
+    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+    let mut watch = alpha.client.watch_after(None, None).await.unwrap();
+    assert!(matches!(watch.next().await.unwrap(), Watched::Ready(_)));
+    let mut next =
+        async || match tokio::time::timeout(crate::harness::PATIENCE, watch.next()).await.unwrap().unwrap() {
+            Watched::Change(change) => change.what,
+            other => panic!("{other:?}"),
+        };
+    ground.type_in("-n beta set here yes --ephemeral").await.exits(0);
+    assert_eq!(next().await, What::Set { value: "yes".into() });
+    beta.kill_9();
+    assert_eq!(next().await, What::Del {});
+}

@@ -3,7 +3,7 @@
 use super::*;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use chinwag_base::{Generation, Keypair, ReplicaId, Value as CellValue};
-use chinwag_crdt::{Entry, Op, Staged};
+use chinwag_crdt::{Entry, Op, Staged, Term};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,10 @@ impl Watched {
         let mut seen = Vec::new();
         for change in &changes {
             let from = self.replica.me().node;
-            seen.extend(self.observer.changes(NOW, change, Path::Joined { from }, 0, &self.replica));
+            seen.extend(self.observer.applied(NOW, change, Path::Joined { from }, 0, &self.replica));
+        }
+        for (key, stored) in self.replica.take_toggled() {
+            seen.extend(self.observer.toggled(NOW, &key, &stored, &self.replica));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
         prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, told as {:?}", changes, seen);
@@ -121,6 +124,22 @@ fn a_set_that_one_commit_deletes_and_begins_anew_has_its_new_elements_alone() {
     ours.told(changes).unwrap();
 }
 
+/// The increment's change doesn't mention the hidden register that it removes.
+#[test]
+fn a_hidden_value_that_one_commit_brings_and_removes_is_not_kept() {
+    let key: Key = "k".parse().unwrap();
+    let [mut ours, mut absent, mut other] = [1, 2, 3].map(Watched::new);
+    let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };
+    absent.replica.stage_local(&[Op::Lend { term: Term::Life, op: Box::new(set) }], NOW).unwrap();
+    other.replica.stage_local(&[Op::Increment { key: key.clone(), by: 1 }], NOW).unwrap();
+    for writer in [&other, &absent] {
+        ours.replica.stage_remote((*writer.replica.staged()[0]).clone(), NOW);
+    }
+    ours.replica.stage_local(&[Op::Increment { key, by: 0 }], NOW).unwrap();
+    let changes = ours.replica.commit();
+    ours.told(changes).unwrap();
+}
+
 const NOW: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
 #[derive(Debug, Clone)]
@@ -133,6 +152,10 @@ enum Step {
     Commit(usize),
     /// Brings the whole cells of one replica to another.
     Join(usize, usize),
+    /// One replica considers another's writer present, or down.
+    Present(usize, usize, bool),
+    /// Sets the wall clock of a replica to so many seconds after [`NOW`]. Its uptime advances to half as many.
+    Clock(usize, u64),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -141,7 +164,8 @@ fn op() -> impl Strategy<Value = Op> {
         let fields = [key.field("f").unwrap(), key.field("g").unwrap()];
         prop_oneof![2 => Just(key), 1 => prop::sample::select(fields.to_vec())]
     });
-    (key, 0_u8..9, 0_u8..4).prop_map(|(key, which, n)| {
+    let term = prop::option::of(prop_oneof![Just(Term::Life), Just(Term::Ms(5_000))]);
+    let bare = (key, 0_u8..9, 0_u8..4).prop_map(|(key, which, n)| {
         let value = CellValue::new(vec![b'a' + n]).unwrap();
         match which {
             0 | 1 => Op::Set { key, value },
@@ -152,6 +176,12 @@ fn op() -> impl Strategy<Value = Op> {
             7 => Op::Disable { key },
             _ => Op::Delete { key, kind: Kind::ALL.get(usize::from(n)).copied().filter(|_| n > 0) },
         }
+    });
+    (bare, term).prop_map(|(op, term)| match (&op, term) {
+        (Op::Set { .. } | Op::Add { .. } | Op::Enable { .. }, Some(term)) => {
+            Op::Lend { term, op: Box::new(op) }
+        }
+        _ => op,
     })
 }
 
@@ -161,6 +191,8 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (at.clone(), op()).prop_map(|(at, op)| Step::Write(at, op)),
         6 => (at.clone(), any::<prop::sample::Index>()).prop_map(|(at, which)| Step::Bring(at, which)),
         5 => at.clone().prop_map(Step::Commit),
+        2 => (at.clone(), at.clone(), any::<bool>()).prop_map(|(at, of, is)| Step::Present(at, of, is)),
+        1 => (at.clone(), 0_u64..12).prop_map(|(at, seconds)| Step::Clock(at, seconds)),
         1 => (at.clone(), at).prop_map(|(from, to)| Step::Join(from, to)),
     ]
 }
@@ -203,6 +235,16 @@ proptest! {
                     daemons[to].told(changes)?;
                 }
                 Step::Join(..) => {}
+                Step::Present(at, of, is_present) => {
+                    let writer = daemons[of].replica.me();
+                    daemons[at].replica.set_present(writer.node, is_present.then_some(writer.generation));
+                    daemons[at].told(Vec::new())?;
+                }
+                Step::Clock(at, seconds) => {
+                    daemons[at].replica.pass_time(NOW.plus_ms(1_000 * seconds));
+                    daemons[at].replica.pass_uptime(chinwag_base::Uptime::ZERO.plus_ms(500 * seconds));
+                    daemons[at].told(Vec::new())?;
+                }
             }
         }
     }

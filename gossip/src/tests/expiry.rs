@@ -132,12 +132,15 @@ fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
         world.handle(node, crate::Input::Members { members: down.clone() });
     }
     assert!(!is_shown(&world, 0) && is_shown(&world, 2));
+    let toggles = |world: &World| world.count(|event| matches!(event, crate::Event::Toggled { .. }));
+    assert_eq!(toggles(&world), 2);
     world.run(120 * S);
     assert_eq!(holders(&world), 3, "it may come back as it was");
     for node in 0..2 {
         world.handle(node, crate::Input::Members { members: present.clone() });
     }
     assert!(is_shown(&world, 0) && is_shown(&world, 1));
+    assert_eq!(toggles(&world), 4);
 }
 
 #[test]

@@ -179,7 +179,7 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
         Event::Gossip(event) => match event {
             // Shown as an observation.
             G::Applied { .. } => return None,
-            G::ExchangeDone { equal: true, .. } => return None,
+            G::ExchangeDone { equal: true, .. } | G::Toggled { .. } => return None,
             G::ExchangeDone { peer, sent, received, .. } => {
                 format!("synced with {}: {sent} sent, {received} received", name(world, peer))
             }

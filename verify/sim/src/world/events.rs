@@ -129,7 +129,7 @@ impl World {
             E::ClockAhead { .. } => self.count("clocks_ahead"),
             E::EntryRefused { .. } => self.count("entries_refused"),
             E::MessageRefused { .. } => self.count("messages_refused"),
-            E::CellsComing { .. } => {}
+            E::CellsComing { .. } | E::Toggled { .. } => {}
             E::CellsDone { .. } => self.count("sessions"),
             E::CellsLost { .. } => self.count("cells_lost"),
             E::Replaced { .. } => self.count("sessions_that_deleted"),

@@ -1,0 +1,106 @@
+//! The changes that watchers see of keys with hidden values.
+//!
+//! The change of an entry describes the stored cell. That is what readers see, unless the cell has values whose lease is over:
+//! those disappear without an entry, return when their writer does, and are deleted when readers have long stopped seeing them.
+//! So for each such cell, the content that watchers last received is kept here, and they receive the difference from it.
+
+use chinwag_base::{Digest, Key, Value};
+use chinwag_crdt::{Change, Kind, Read, Replica, What};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The cells with hidden values, as watchers know them. It shares the values with the replica.
+#[derive(Debug, Default)]
+pub(super) struct Hidden(BTreeMap<Key, Sent>);
+
+#[derive(Debug)]
+struct Sent {
+    content: Option<Read>,
+    /// The digest of the stored cell at that time, so that a commit with many entries for it is compared once.
+    stored: Digest,
+}
+
+impl Hidden {
+    /// What watchers receive in place of an entry's change; `None` if they receive that change.
+    pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
+        // Counters have no leases.
+        if matches!(change.what, What::Incremented { .. } | What::Reset { .. }) {
+            return None;
+        }
+        if self.0.get(&change.key)?.stored == replica.cell_digest(&change.key) {
+            return Some(Vec::new());
+        }
+        let visible = self.toggled(&change.key, &[], replica).into_iter();
+        Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
+    }
+
+    /// What watchers receive when values of a cell are hidden or shown again. `stored` is from [`Replica::take_toggled`].
+    pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
+        let (content, has_hidden) = replica.visible_cell(key);
+        let whats = match self.0.remove(key) {
+            Some(sent) => difference(sent.content.as_ref(), content.as_ref()),
+            None => stored.iter().flat_map(|stored| difference(Some(stored), content.as_ref())).collect(),
+        };
+        if has_hidden {
+            self.0.insert(key.clone(), Sent { content, stored: replica.cell_digest(key) });
+        }
+        whats
+            .into_iter()
+            .map(|what| Change { key: key.clone(), dot: None, hlc: None, what, local: false })
+            .collect()
+    }
+}
+
+/// The changes of register, set and flag from one content of a cell to another.
+fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<What> {
+    let (before, after) = (Parts::of(before), Parts::of(after));
+    let deleted = |kind, was| What::Deleted { kind, was, survives: false };
+    let mut whats = Vec::new();
+    let was: Vec<Value> = before.value.into_iter().cloned().collect();
+    match after.value {
+        Some(value) if before.value != after.value => {
+            whats.push(What::Set { value: value.clone(), was, concurrent: after.has_siblings, shown: true });
+        }
+        None if before.value.is_some() => whats.push(deleted(Kind::Register, was)),
+        _ => {}
+    }
+    whats.extend(
+        before.elements.difference(&after.elements).map(|gone| What::Removed { element: (*gone).clone() }),
+    );
+    whats.extend(
+        after.elements.difference(&before.elements).map(|new| What::Added { element: (*new).clone() }),
+    );
+    if before.is_on != after.is_on {
+        whats.push(if after.is_on { What::Enabled } else { deleted(Kind::Flag, Vec::new()) });
+    }
+    whats
+}
+
+/// The parts of a cell's content that can have a lease.
+#[derive(Default)]
+struct Parts<'a> {
+    value: Option<&'a Value>,
+    has_siblings: bool,
+    elements: BTreeSet<&'a Value>,
+    is_on: bool,
+}
+
+impl<'a> Parts<'a> {
+    fn of(content: Option<&'a Read>) -> Self {
+        let reads = match content {
+            Some(Read::Conflict(reads)) => reads.as_slice(),
+            content => content.map_or(&[][..], std::slice::from_ref),
+        };
+        let mut parts = Parts::default();
+        for read in reads {
+            match read {
+                Read::Register { value, siblings } => {
+                    (parts.value, parts.has_siblings) = (Some(value), siblings.len() > 1)
+                }
+                Read::Set(elements) => parts.elements = elements.iter().collect(),
+                Read::Flag => parts.is_on = true,
+                Read::Counter(_) | Read::Map(_) | Read::Conflict(_) => {}
+            }
+        }
+        parts
+    }
+}
