@@ -16,7 +16,7 @@ fn is_lost(path: &Path) -> bool {
     }
 }
 
-/// The databases that an earlier start has made and that are lost, each with the consequence. To be called before they are opened.
+/// The files that an earlier start has made and that are lost, each with the consequence. To be called before they are opened.
 pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static str)> {
     let (store, records) = (home.store_path(), home.records_path());
     let journal = journal_path(&store);
@@ -35,6 +35,11 @@ pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static s
     }
     if had_store && is_lost(&records) {
         lost.push((records, "the DHT records of this node are gone; their other owners send them again"));
+    }
+    if !is_member && home.members_path().exists() {
+        let why =
+            "this daemon was a member of an overlay, and now runs alone; restore the file, or join again";
+        lost.push((home.dir().join("overlay.toml"), why));
     }
     lost
 }
@@ -72,7 +77,8 @@ mod tests {
     use super::*;
     use std::fs;
 
-    const FILES: [&str; 5] = ["store.redb", "store.journal", "records.redb", "identity.key", "overlay.toml"];
+    const FILES: [&str; 6] =
+        ["store.redb", "store.journal", "records.redb", "identity.key", "overlay.toml", "members"];
 
     fn home() -> (tempfile::TempDir, Home) {
         let dir = tempfile::tempdir().unwrap();
@@ -88,12 +94,19 @@ mod tests {
         for file in &FILES[..3] {
             let (_dir, home) = home();
             let path = home.dir().join(file);
-            let named = || at_start(&home, false).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
+            let named = || at_start(&home, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
             fs::write(&path, "").unwrap();
             assert_eq!(named().contains(&path), file.ends_with(".redb"), "{file} is empty");
             fs::remove_file(&path).unwrap();
             assert_eq!(named(), std::slice::from_ref(&path));
         }
+    }
+
+    #[test]
+    fn a_former_member_without_its_grant_is_not_taken_for_a_new_daemon() {
+        let (_dir, home) = home();
+        let [(path, _)] = &at_start(&home, false)[..] else { panic!("one file") };
+        assert!(path.ends_with("overlay.toml"));
     }
 
     /// A lost journal needs no attention: commits go to the database instead.
