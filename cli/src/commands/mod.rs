@@ -141,7 +141,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Join(args) => args.run(context).await,
         Command::Leave(args) => args.run(context).await,
         Command::Status(args) => args.run(context).await,
-        Command::Logs(args) => args.run(context).await,
+        Command::Logs(args) => while_read(context.out.closed(), args.run(context)).await,
         Command::Wait(args) => args.run(context).await,
         Command::Top(args) => args.run(context).await,
         Command::Members(args) => args.run(context).await,
