@@ -130,6 +130,14 @@ impl World {
         }
     }
 
+    /// Whether both nodes run, and each would admit the other.
+    fn can_connect(&self, a: NodeId, b: NodeId) -> bool {
+        let is_up = |id: NodeId| self.hosts.up().iter().any(|host| self.hosts.id(*host) == id);
+        let admits =
+            |at: NodeId, peer: NodeId| self.node(at).membership().role(&self.grants[&peer]).is_some();
+        is_up(a) && is_up(b) && admits(a, b) && admits(b, a)
+    }
+
     /// Connects a peer that has no core, and never sends its member record: the test makes up its frames.
     fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
         self.give(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
@@ -229,9 +237,7 @@ impl chinwag_world::World for World {
             }
             Output::Store { serial, .. } => self.give(id, Membership::Stored { serial }),
             Output::PersistRecords { batch, .. } => self.give(id, Dht::Persisted { batch }),
-            Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
-                self.connect(id, peer)
-            }
+            Output::Dial { peer, .. } if self.can_connect(id, peer) => self.connect(id, peer),
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert((id, request), reply).is_none(), "one reply a request");
             }

@@ -111,13 +111,10 @@ fn a_clock_that_is_ahead_deletes_nothing_of_a_guest() {
     world.run(S);
     assert!(world.read_key(a, "here").is_some());
     world.give(a, Input::Wall(END));
-    // The guest's dials would be refused at admission.
-    let host = world.hosts.host_of(&guest).unwrap();
-    world.hosts.suspend(host);
     world.run(600 * S);
     assert_eq!((world.role_of(a, guest), world.read_key(a, "here")), (None, None));
     world.give(a, Input::Wall(WALL.plus_ms(602_000)));
-    world.hosts.resume(host).into_iter().for_each(|due| world.execute(host, due));
+    world.connect(a, guest);
     world.run(60 * S);
     assert_eq!(world.role_of(a, guest), Some(Role::Member));
     assert!(world.read_key(a, "here").is_some());
