@@ -40,7 +40,7 @@ impl OwnWrites {
             };
             keys.extend(engine.look(written_here).await?);
             if after.is_none() {
-                return Ok(OwnWrites { file: dir.join(format!("unsent-{}.jsonl", me.short())), keys });
+                return Ok(OwnWrites { file: dir.join(format!("unsent-{me}.jsonl")), keys });
             }
         }
     }
