@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn a_guess_gets_the_command_that_is_meant() {
         for (line, hint) in [
-            ("chinwag logs", "tip: tail -f"),
+            ("chinwag events", "tip: chinwag logs -f"),
             ("chinwag ps", "tip: chinwag status"),
             ("chinwag remove greeting", "tip: chinwag del KEY"),
             ("chinwag rm greeting", "a whole key: chinwag del KEY"),

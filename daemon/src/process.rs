@@ -175,6 +175,10 @@ async fn serve(
         () = attend(&daemon) => Ok(Ending::Stop),
         () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(Ending::Stop),
     };
+    if let Err(failure) = &stopped {
+        // Standard error gets it too, but `chinwag logs` can't read that.
+        daemon.log().emit(Row::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
+    }
     let ending = stopped.as_ref().copied().unwrap_or_default();
     match ending {
         // A manager that heard of a stop would end the process that starts again.
