@@ -316,46 +316,31 @@ async fn a_join_that_fails_after_its_admission_loses_no_keys() {
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
 }
 
-/// The papers of an overlay that an earlier version founded in October 2024, with grants for one year.
-const OLD_HOMES: [(&str, &str, &str); 5] = [
-    ("alpha", "identity.key", "947c125f5a89e573f5fa480d957a98b556a633fb5f00312b5a05e1ab4f154060"),
-    ("alpha", "root.key", "af0466c6fb996f1eb19a7fff1f8cbb3ad610a47d135e0250012024d3618b635f"),
+/// A data directory of format 1.
+const OLD_HOME: [(&str, &str); 2] = [
+    ("identity.key", "947c125f5a89e573f5fa480d957a98b556a633fb5f00312b5a05e1ab4f154060"),
     (
-        "alpha",
         "overlay.toml",
         "name = \"t\"\nid = \"e923c95dc3a05c850b3aec189c4700ca\"\nrole = \"admin\"\ngrant = \"e923c95dc3a05c850b3aec189c4700ca4faad21d398fac3757e32dd2cc3a295798ead70ee114856956c452147ba2e96702fd\
         d4922ec79901000046190c37a07b86958bc707d1caf395dc1f2d6ab825279a74d126f5e01934931ea6188844b769e7eb0b13\
         fb3d260fc6fe4d78e727315775d4bcdd717d0e32ba09005d930bb97549a7bad5ed328c96564a37f58e58091ce66eca147433\
         2a8d304659\"",
     ),
-    ("beta", "identity.key", "ef1e86303a408a4b2805ea3120f01f2075b075053e9abca0375aee2098679ed4"),
-    (
-        "beta",
-        "overlay.toml",
-        "name = \"t\"\nid = \"e923c95dc3a05c850b3aec189c4700ca\"\nrole = \"member\"\ngrant = \"e923c95dc3a05c850b3aec189c4700cad3d577c4e7358eda21815e293ac37ec2e2033b4b9034fe940aa6555f4ca7c68a01fd\
-        d4922ec7990100001e7e7617b73e75f0033491fd50315090fa9df78ab2f00b54ab8a2d23ef86f9a1fdb791d3691bc66c3cab\
-        58c35ab70933e8f03b97b436b1bed549ec75ffae650001e923c95dc3a05c850b3aec189c4700ca4faad21d398fac3757e32d\
-        d2cc3a295798ead70ee114856956c452147ba2e96702fdd4922ec79901000046190c37a07b86958bc707d1caf395dc1f2d6a\
-        b825279a74d126f5e01934931ea6188844b769e7eb0b13fb3d260fc6fe4d78e727315775d4bcdd717d0e32ba095d930bb975\
-        49a7bad5ed328c96564a37f58e58091ce66eca1474332a8d304659\"",
-    ),
 ];
 
 #[tokio::test]
-async fn an_overlay_works_and_invites_years_after_it_was_founded() {
+async fn a_home_of_an_older_format_is_refused_and_left_as_it_is() {
     let ground = Ground::new();
-    for (name, file, text) in OLD_HOMES {
-        let path = ground.data(name).join(file);
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let data = ground.data("alpha");
+    std::fs::create_dir(&data).unwrap();
+    for (file, text) in OLD_HOME {
+        std::fs::write(data.join(file), text).unwrap();
+        std::fs::set_permissions(data.join(file), std::fs::Permissions::from_mode(0o600)).unwrap();
     }
-    let alpha = ground.start("alpha").await;
-    let beta = ground.start("beta").await;
-    agree(&[&alpha, &beta]).await;
-    let token = alpha.invite().await;
-    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    beta.write_everywhere(vec![set("k", "v")]).await;
-    assert_eq!(gamma.get("k").await, Ok(register("v")));
+    let told = ground.chinwagd_ends("alpha", &[]).await.exits(4);
+    told.says("overlay.toml was written by an older chinwagd").says("chinwag export").says("chinwag import");
+    for (file, text) in OLD_HOME {
+        assert_eq!(std::fs::read_to_string(data.join(file)).unwrap(), text);
+    }
+    assert!(!data.join("store.redb").exists());
 }
