@@ -2,11 +2,14 @@
 
 use crate::clock;
 use crate::events::EventLog;
+use crate::home::{Home, Papers};
 use crate::lock;
+use crate::members_file;
 use crate::network::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::observe::Row;
 use crate::storage::{Offer, Redeemed, Shown, Storage};
 use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
 use chinwag_base::{
     Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
 };
@@ -42,14 +45,9 @@ impl Door {
         *lock(&self.roll) = roll;
     }
 
-    /// Whether the node that shows this grant has neither left nor been evicted.
-    pub(crate) fn admits(&self, shown: &Grant) -> bool {
-        lock(&self.roll).admits(shown)
-    }
-
-    /// Whether a guest's time is over.
-    pub(crate) fn has_ended(&self, shown: &Grant) -> bool {
-        matches!(lock(&self.roll).rights(shown, self.now()), Err(Exclusion::Ended(_)))
+    /// Whether this node, whose papers these are, is still a member. See [`check_member`].
+    pub(crate) fn check_member(&self, papers: &Papers) -> Result<(), Failure> {
+        check_member(&lock(&self.roll), papers, self.now())
     }
 
     /// A copy of the roll.
@@ -69,6 +67,38 @@ impl Door {
     ) -> Result<Grant, GrantError> {
         Grant::by_admin(&self.keypair, &self.grant(), node, role, until)
     }
+}
+
+/// Whether the node with these papers is a member at `now`.
+///
+/// # Errors
+/// Why it is not. The last hint is the way back.
+fn check_member(roll: &Roll, papers: &Papers, now: WallTime) -> Result<(), Failure> {
+    const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
+    let (overlay, refused) = (&papers.name, |message: String| Failure::new(Kind::NotMember, message));
+    Err(match roll.rights(&papers.grant, now) {
+        Ok(_) => return Ok(()),
+        Err(Exclusion::Ended(_)) => {
+            refused(format!("this node was a guest of {overlay}, and its time is over"))
+                .hint("ask an admin to prolong it: chinwag grant NAME --for 30d")
+        }
+        Err(Exclusion::Removed(_)) if roll.leave(&papers.grant.node()).is_some() => {
+            refused(format!("this node has left {overlay}")).hint(JOIN_AGAIN)
+        }
+        Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
+            .because("it receives no writes any more, and no member accepts its own")
+            .hint("chinwag grants    shows who did it, and when")
+            .hint("chinwag export    prints the keys that are stored here")
+            .hint(JOIN_AGAIN),
+    })
+}
+
+/// Why the node of a data directory is no longer a member, by its members file. It needs no daemon. `None` also if a file can't be
+/// read: a start and `chinwag doctor` report that.
+pub(crate) fn stored_exclusion(home: &Home) -> Option<Failure> {
+    let papers = home.papers().ok()??;
+    let stored = members_file::read(&home.members_path(), papers.overlay()).ok()??;
+    check_member(&Roll::recovered(papers.overlay(), &stored.notices), &papers, clock::wall()).err()
 }
 
 impl Admission for Door {

@@ -330,25 +330,7 @@ impl Engine {
     /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
     pub(crate) fn is_member(&self) -> Result<(), Failure> {
         let Some(papers) = &self.papers else { return Ok(()) };
-        if self.door.has_ended(&papers.grant) {
-            return Err(Failure::new(
-                Kind::NotMember,
-                format!("this node was a guest of {}, and its time is over", papers.name),
-            )
-            .hint("ask an admin to prolong it: chinwag grant NAME --for 30d"));
-        }
-        if self.door.admits(&papers.grant) {
-            return Ok(());
-        }
-        if self.door.roll().leave(&self.keypair.id()).is_some() {
-            return Err(Failure::new(Kind::NotMember, format!("this node has left {}", papers.name))
-                .hint("ask an admin for an invite, and join again with a new key: chinwag join TOKEN"));
-        }
-        Err(Failure::new(Kind::NotMember, format!("this node was evicted from {}", papers.name))
-            .because("it receives no writes any more, and no member accepts its own")
-            .hint("chinwag grants    shows who did it, and when")
-            .hint("chinwag export    prints the keys that are stored here")
-            .hint("ask an admin for an invite, and join again with a new key: chinwag join TOKEN"))
+        self.door.check_member(papers)
     }
 
     /// What keeps this node from its work: failures, and steps that do not end.
@@ -362,8 +344,10 @@ impl Engine {
             let lasted = progress.stuck()?;
             Some(Trouble::new(kind, format!("{what} for {}", span(lasted)), hint).stuck())
         };
-        let evicted =
-            self.is_member().err().map(|why| Trouble::new("evicted", why.message, "chinwag join TOKEN"));
+        let evicted = self
+            .is_member()
+            .err()
+            .map(|why| Trouble::new("evicted", why.message, why.tries.last().map_or("", String::as_str)));
         let [writing, reading] = self.records.progress();
         let restart = "restart the daemon, and report this with its log";
         [

@@ -27,7 +27,13 @@ pub(crate) async fn leave(
     else {
         unreachable!("`Leave` is answered by `Left`")
     };
-    let Left { is_confirmed, lost } = result.map_err(|error| failure(error, &papers.name))?;
+    let Left { is_confirmed, lost } = result.map_err(|error| match (engine.is_member(), error) {
+        // Starting another member would not help: it refuses this node.
+        (Err(excluded), LeaveError::NoSuccessor(_)) => {
+            excluded.hint("to leave without a hand-over: chinwag leave --force")
+        }
+        (_, error) => failure(error, &papers.name),
+    })?;
     Ok(LeaveReply {
         name: daemon.name.to_string(),
         pid: std::process::id(),

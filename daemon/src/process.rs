@@ -4,6 +4,7 @@
 //! ([`crate::reload`]). A restart replaces the process's program in place, so that flags, environment, log and
 //! process id stay ([`crate::launch`]). Notifications for a service manager are in [`crate::service`].
 
+use crate::admit::stored_exclusion;
 use crate::clock;
 use crate::config::{Config, DaemonArgs, JoinBy, Logging};
 use crate::daemon::{Daemon, Handle};
@@ -303,8 +304,7 @@ fn detach(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
     let by = Instant::now() + DETACH_WITHIN;
     while Instant::now() < by {
         if let Ok(Some(entry)) = runtime.entry_of(child.id()) {
-            print_running(&entry, &path, "is running");
-            return Ok(());
+            return report_running(config, &entry, "is running");
         }
         if let Ok(Some(status)) = child.try_wait() {
             // Another start at the same moment may have come first.
@@ -369,7 +369,7 @@ fn keep(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result<(), Failure
         }
         _ => {}
     }
-    print_running(entry, &log_file(&config.data), "is already running");
+    report_running(config, entry, "is already running")?;
     let typed = std::env::args_os().filter_map(|word| word.into_string().ok());
     let typed = typed.map(|word| word.split('=').next().unwrap_or_default().to_owned());
     let flags = DaemonArgs::augment_args(clap::Command::new("up"));
@@ -390,7 +390,19 @@ fn keep(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result<(), Failure
     Ok(())
 }
 
-fn print_running(entry: &Entry, log: &Path, how: &str) {
+/// Prints that the daemon runs, and whether it is a member.
+///
+/// # Errors
+/// If it was to join, and is a former member: `--join` gives it no new key.
+fn report_running(config: &Config, entry: &Entry, how: &str) -> Result<(), Failure> {
+    let excluded = stored_exclusion(&Home::peek(&config.data));
+    if let Some(why) = excluded.clone().filter(|_| config.join.is_some()) {
+        return Err(why.because(format!(
+            "{} {how} (pid {}), but --join does not admit it again",
+            entry.name, entry.pid
+        )));
+    }
+    let log = log_file(&config.data);
     // A daemon in the foreground has no log file, but may have had one.
     let log = if log.exists() { format!("; its log is {}", log.display()) } else { String::new() };
     let mut out = std::io::stdout();
@@ -398,6 +410,10 @@ fn print_running(entry: &Entry, log: &Path, how: &str) {
     if entry.overlay.is_none() {
         let _ = writeln!(out, "It belongs to no overlay yet. Next: chinwag init NAME, or chinwag join TOKEN");
     }
+    if let Some(why) = excluded {
+        let _ = writeln!(out, "! It is no member: {}. See chinwag status", why.message);
+    }
+    Ok(())
 }
 
 /// The error of a start in the background that failed, from what its log has after `start`. `code` is its exit code.

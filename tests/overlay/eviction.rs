@@ -162,6 +162,38 @@ async fn a_guest_is_out_when_its_time_is_over_until_an_admin_prolongs_it() {
 }
 
 #[tokio::test]
+async fn a_former_member_says_so_with_a_daemon_and_without_one() {
+    let ground = Ground::new();
+    let [alpha, evicted] = ground.overlay(["alpha", "evicted"]).await;
+    let invite = ground.type_in("-n alpha invite --expires 5s --for 1s --json").await.exits(0).json();
+    let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
+    alpha.client.evict(&of("evicted")).await.unwrap();
+    let former =
+        [(evicted, "was evicted from home", "chinwag join"), (guest, "its time is over", "chinwag grant")];
+    for (mut daemon, why, way_back) in former {
+        let name = daemon.name.clone();
+        let run = async |line: &str| ground.type_in(&line.replace("NAME", &name)).await;
+        eventually("its files show it", async || {
+            let told = run("up -d --data NAME").await.exits(0);
+            so(told.out.contains(why), || format!("{told:?}"))
+        })
+        .await;
+        let status = run("-n NAME status").await.exits(1);
+        assert!(status.out.contains(why), "{status:?}");
+        for command in ["set k v", "wait", "watch", "leave"] {
+            run(&format!("-n NAME {command}")).await.exits(4).says(why).says(way_back);
+        }
+        run(&format!("up -d --data NAME --join {}", alpha.invite().await)).await.exits(4).says(why);
+
+        // Its end is no failure, so a service manager does not restart it.
+        daemon.terminate();
+        assert!(daemon.ended().await.success());
+        let doctor = run("doctor --data NAME").await.exits(1);
+        assert!(doctor.out.contains(why) && doctor.out.contains(way_back), "{doctor:?}");
+    }
+}
+
+#[tokio::test]
 async fn grant_changes_only_what_its_flags_name() {
     let ground = Ground::new();
     let [alpha] = ground.overlay(["alpha"]).await;

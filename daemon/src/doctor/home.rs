@@ -72,7 +72,8 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
     }
     match home.papers() {
         Ok(Some(papers)) => {
-            findings.extend(id.map(|id| examine_papers(&papers, id)));
+            let excluded = crate::admit::stored_exclusion(&home).map(|why| of_failure("grant", &why));
+            findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&papers, id))));
             findings.push(root(&home, papers.overlay()));
             let members = crate::members_file::read(&home.members_path(), papers.overlay());
             findings.extend(members.err().map(|failure| of_failure("members", &failure)));
