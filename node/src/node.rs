@@ -489,7 +489,9 @@ impl Node {
         let (members, owners): (Vec<_>, Vec<_>) = told.unzip();
         self.knows_all_members = self.membership.knows_all_members();
         // In this order, so that gossip never takes a partial list for complete.
-        self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
+        if !self.knows_all_members {
+            self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
+        }
         self.gossip.handle(now, chinwag_gossip::Input::Members { members });
         self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
         self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
