@@ -84,7 +84,7 @@ impl Dht {
             operations.requests.insert(request, number);
         }
         operations.timers.insert((until, number));
-        let quorum = quorum.unwrap_or(owners / 2 + 1);
+        let (is_majority, quorum) = (quorum.is_none(), quorum.unwrap_or(owners / 2 + 1));
         let operation = Operation {
             origin: Some(origin),
             work,
@@ -94,6 +94,7 @@ impl Dht {
             ranking,
             owners,
             quorum,
+            is_majority,
             asked: Vec::new(),
             round: 0,
             close_at: None,

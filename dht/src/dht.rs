@@ -339,6 +339,7 @@ impl Dht {
         }
         if changed {
             self.placement_changed();
+            self.lower_quorums();
         }
     }
 

@@ -58,6 +58,8 @@ pub(crate) struct Operation {
     pub(crate) ranking: Vec<NodeId>,
     pub(crate) owners: usize,
     pub(crate) quorum: usize,
+    /// Whether the quorum is the default, a majority of the owners that are online.
+    pub(crate) is_majority: bool,
     pub(crate) asked: Vec<Inquiry>,
     /// Index of this round's first entry in `asked`.
     pub(crate) round: usize,

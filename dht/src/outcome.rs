@@ -34,6 +34,20 @@ impl Dht {
         }
     }
 
+    /// Lowers the default quorums of open operations if fewer members are online than they had owners. They would otherwise
+    /// time out, although the same request would succeed now.
+    pub(crate) fn lower_quorums(&mut self) {
+        let majority = self.config.owners.min(self.placement.len()) / 2 + 1;
+        let mut lowered = Vec::new();
+        for (number, operation) in &mut self.operations.open {
+            if operation.is_majority && operation.close_at.is_none() && operation.quorum > majority {
+                operation.quorum = majority;
+                lowered.push(*number);
+            }
+        }
+        lowered.into_iter().for_each(|number| self.go_on(number));
+    }
+
     fn go_on_with_put(&mut self, number: u64) {
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let (owners, quorum) = (operation.owners, operation.quorum);

@@ -12,6 +12,7 @@ use chinwag_dht::Dht;
 use chinwag_gossip::{Gossip, Message};
 use chinwag_membership::{Member, Membership, State};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// One overlay node.
 pub struct Node {
@@ -27,6 +28,8 @@ pub struct Node {
     /// Until then, stored members that haven't been heard yet count as alive for gossip, so that `--wait
     /// all` right after a start doesn't mean this node alone.
     hope_until: Option<Moment>,
+    /// The same for the DHT, where they count as owners: see [`OWNERS_GRACE`].
+    owners_grace_until: Option<Moment>,
     /// Undecodable and forged frames per peer, since it connected.
     bad_frames: BTreeMap<NodeId, u32>,
     /// The running request to leave.
@@ -45,6 +48,10 @@ struct WaitingPeer {
     /// Its opening of an exchange. Its other messages are dropped: the exchange makes up for them.
     compare: Option<Message>,
 }
+
+/// How long after a start the DHT waits for stored members. Long enough to connect to those that are online, and shorter than a
+/// client waits, so that a laptop that starts alone serves its records.
+const OWNERS_GRACE: Duration = Duration::from_secs(3);
 
 /// With equal seeds, two cores would draw the same jitter.
 const GOSSIP_SEED: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -81,6 +88,7 @@ impl Node {
             awaits: BTreeMap::new(),
             clock: Digest::default(),
             hope_until,
+            owners_grace_until: hope_until.map(|until| until.min(now + OWNERS_GRACE)),
             bad_frames: BTreeMap::new(),
             leave: None,
             knows_all_members: true,
@@ -140,8 +148,8 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
                 self.expire_awaits(now);
-                if self.hope_until.is_some_and(|until| until <= now) {
-                    self.hope_until = None;
+                let graces = [&mut self.hope_until, &mut self.owners_grace_until];
+                if graces.into_iter().filter_map(|until| until.take_if(|until| *until <= now)).count() > 0 {
                     self.pass_members(now);
                 }
             }
@@ -214,7 +222,12 @@ impl Core for Node {
         let cores = [self.membership.next_deadline(), self.gossip.next_deadline(), self.dht.next_deadline()];
         cores
             .into_iter()
-            .chain([self.leave.as_ref().map(Leave::deadline), awaits, self.hope_until])
+            .chain([
+                self.leave.as_ref().map(Leave::deadline),
+                awaits,
+                self.hope_until,
+                self.owners_grace_until,
+            ])
             .flatten()
             .min()
     }
@@ -538,11 +551,12 @@ impl Node {
 
     /// A member as gossip and DHT need it.
     fn tell_of(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
-        let hoped_for = self.hope_until.is_some() && member.unverified && member.heard.is_none();
-        let alive = member.state.is_present() || hoped_for;
+        let is_unheard = member.unverified && member.heard.is_none();
+        let [alive, is_owner] = [self.hope_until, self.owners_grace_until]
+            .map(|grace| member.state.is_present() || grace.is_some() && is_unheard);
         let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
         let Member { id: node, rtt, generation, role, .. } = member;
-        let owner = chinwag_dht::Member { node, alive, suspect, role, rtt };
+        let owner = chinwag_dht::Member { node, alive: is_owner, suspect, role, rtt };
         (chinwag_gossip::Member { node, alive, stopped, generation, role }, owner)
     }
 }

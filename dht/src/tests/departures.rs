@@ -28,6 +28,22 @@ fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
 }
 
 #[test]
+fn a_stop_lowers_the_majority_of_open_requests_but_no_explicit_quorum() {
+    let mut world = World::of(2);
+    world.put(1, "motto", "hello");
+    world.hang(2);
+    let asks = [get("motto"), put("k", "v"), Ask::Get { key: cell("motto"), quorum: Some(2) }];
+    let requests = asks.map(|ask| world.ask(1, ask));
+    world.run(ms(1_000));
+    world.stop(2);
+    world.run(ms(5_000));
+    let [read, written, strict] = requests.map(|request| world.answered(request).unwrap());
+    assert_eq!(values(&read), ["hello"]);
+    assert!(matches!(written.result, Ok(Outcome::Stored { holders: 1, .. })), "{written:?}");
+    assert_eq!(strict.result, Err(AskError::Timeout { answered: 1, needed: 2 }));
+}
+
+#[test]
 fn a_miss_names_the_offline_members() {
     let mut world = World::of(2);
     world.stop(2);
