@@ -5,12 +5,14 @@
 //! nothing else, so a test can pass them a handwritten history, a simulated one, or one assembled from the logs of real
 //! daemons.
 
+use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
 use chinwag_crdt::{Op, Read, What};
 use chinwag_membership::State;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A machine of a run, by number. Number, key and address stay the same across restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -78,6 +80,11 @@ pub enum Fact {
     Resumed {
         /// The host.
         host: Host,
+    },
+    /// Time passed in one step, while every machine slept or was off. The times of observations don't include it.
+    Skipped {
+        /// How long.
+        time: Duration,
     },
     /// A disk was damaged while no process ran on its host, or a hostile member that may write has removed writes.
     Damaged {
@@ -154,6 +161,56 @@ pub enum Fact {
         /// The answer.
         answer: Answer,
     },
+    /// A node answered that the wait of a write is met.
+    WaitMet {
+        /// The request.
+        request: Request,
+        /// The wait.
+        wait: WaitFor,
+        /// Number of hosts whose disks have stored the write.
+        holders: usize,
+        /// Number of members that the node has to count.
+        members: usize,
+        /// Those of them whose disks have never stored the write.
+        lacking: Vec<Host>,
+    },
+    /// A node reported that all members have its state.
+    Converged {
+        /// The node's host.
+        host: Host,
+        /// The members that it has to count, and whose disks have never stored all of its writes.
+        lacking: Vec<Host>,
+    },
+    /// A node's state differs from that of a connected peer. Repeated every second.
+    Differs {
+        /// The node's host.
+        host: Host,
+        /// The peer.
+        peer: Host,
+        /// A digest of both states.
+        states: Digest,
+    },
+    /// A node reported that its difference to a peer makes no progress.
+    DifferenceReported {
+        /// The node's host.
+        host: Host,
+        /// The peer.
+        peer: Host,
+    },
+    /// A node deleted a value for its ttl.
+    Expired {
+        /// The node's host.
+        host: Host,
+        /// The value's key.
+        key: Key,
+    },
+    /// At the end, a node stores a value with a ttl, hidden or not.
+    Kept {
+        /// The node's host.
+        host: Host,
+        /// The value's key.
+        key: Key,
+    },
     /// A client with the token of a write waited at a node until the write was visible there.
     Awaited {
         /// The node's host.
@@ -205,11 +262,18 @@ pub enum Fact {
         /// The element, used once per run.
         element: Value,
     },
-    /// The put was answered.
+    /// A client sent a request to delete a DHT record.
+    RecordDeleteAsked {
+        /// The request.
+        request: Request,
+        /// The record's key.
+        key: Key,
+    },
+    /// The put or delete was answered.
     RecordAnswered {
         /// The request.
         request: Request,
-        /// Whether the element is durable on the requested number of owners.
+        /// Whether the change is durable on the requested number of owners.
         stored: bool,
     },
     /// A read of a record through a node, after healing.

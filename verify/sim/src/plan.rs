@@ -43,9 +43,69 @@ pub struct Plan {
     /// also does so after two thirds of the faults, while they run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
+    /// Hosts that aren't plain members from the start, and how processes start.
+    #[serde(default)]
+    pub laptops: LaptopPlan,
     /// Client operations and faults, in time order.
     #[serde(default)]
     pub steps: Vec<Step>,
+}
+
+/// The parts of the life of laptops that aren't steps.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct LaptopPlan {
+    /// Hosts whose first grant is a reader's. When everything is mended, they become members for good: a reader can't pass on
+    /// whole cells, so writes that only it holds might otherwise stay there.
+    pub readers: Vec<Host>,
+    /// A restarted process is a member at once, and has read its keys after up to this many milliseconds. With 0 it starts in
+    /// one step.
+    pub read_ms: u64,
+    /// Hosts whose first grant ends. When everything is mended, they become members for good, or with an odd seed are
+    /// evicted.
+    pub guests: Vec<Guest>,
+    /// Hosts that join with their first `start`, or when everything is mended.
+    pub newcomers: Vec<Newcomer>,
+}
+
+/// A host whose first grant ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Guest {
+    /// The host.
+    pub host: Host,
+    /// The end, in milliseconds of real time since the start of the run, including skipped time.
+    pub until_ms: u64,
+}
+
+/// A host that joins later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Newcomer {
+    /// The host.
+    pub host: Host,
+    /// The former member whose name it takes: the same machine, with a new key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name_of: Option<Host>,
+}
+
+impl LaptopPlan {
+    /// Whether a host's first grant ends.
+    pub fn is_guest(&self, host: Host) -> bool {
+        self.guests.iter().any(|guest| guest.host == host)
+    }
+
+    /// Whether a host joins later.
+    pub fn is_newcomer(&self, host: Host) -> bool {
+        self.newcomers.iter().any(|newcomer| newcomer.host == host)
+    }
+
+    /// Removes what refers to hosts from this number on.
+    pub fn keep_below(&mut self, hosts: u32) {
+        self.readers.retain(|host| host.0 < hosts);
+        self.guests.retain(|guest| guest.host.0 < hosts);
+        self.newcomers.retain(|newcomer| newcomer.host.0 < hosts);
+    }
 }
 
 /// A member with a changed program and its real key.
@@ -208,6 +268,31 @@ pub enum Action {
         /// The record's number.
         record: u32,
     },
+    /// A client deletes a DHT record.
+    DeleteRecord {
+        /// The host that receives the request.
+        host: Host,
+        /// The record's number.
+        record: u32,
+    },
+    /// Time passes in one step, while every machine sleeps or is off.
+    Skip {
+        /// How long, in milliseconds.
+        ms: u64,
+    },
+    /// The founder gives a host the role of a member.
+    Grant {
+        /// The host.
+        host: Host,
+        /// For how many milliseconds; `None` for good.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        for_ms: Option<u64>,
+    },
+    /// The founder evicts a host.
+    Evict {
+        /// The host.
+        host: Host,
+    },
     /// kill -9.
     Kill {
         /// The host.
@@ -218,10 +303,18 @@ pub enum Action {
         /// The host.
         host: Host,
     },
-    /// The process leaves the overlay and ends.
+    /// The process says goodbye and ends. Its host stays a member.
+    Stop {
+        /// The host.
+        host: Host,
+    },
+    /// The host hands over what only it has, leaves the overlay for good, and its process ends.
     Leave {
         /// The host.
         host: Host,
+        /// Whether it leaves even if it can't hand over.
+        #[serde(default)]
+        force: bool,
     },
     /// A process starts, if none runs on the host.
     Start {
@@ -323,6 +416,8 @@ pub enum Wish {
     Tally(u32),
     /// Reset `tally/KEY`.
     ResetTally(u32),
+    /// Write a new key under `ttl/`, with a ttl of this many milliseconds.
+    Ttl(u64),
 }
 
 /// The members whose acknowledgement a client awaits.
@@ -334,7 +429,9 @@ pub enum WaitFor {
     Local,
     /// More than half of all members.
     Majority,
-    /// All live members.
+    /// All members that are online.
+    Online,
+    /// All members.
     All,
 }
 
@@ -352,6 +449,11 @@ impl Plan {
     /// Whether a hostile member may write.
     pub fn has_hostile_writer(&self) -> bool {
         self.hostile.iter().any(|hostile| hostile.role == HostileRole::Member)
+    }
+
+    /// Whether any step is such an action.
+    pub fn has(&self, is_wanted: impl Fn(&Action) -> bool) -> bool {
+        self.steps.iter().any(|step| is_wanted(&step.action))
     }
 
     /// Why the plan is invalid, if it is.
@@ -408,7 +510,11 @@ impl Action {
             | Action::Put { host, .. }
             | Action::Kill { host }
             | Action::PowerCut { host }
-            | Action::Leave { host }
+            | Action::DeleteRecord { host, .. }
+            | Action::Grant { host, .. }
+            | Action::Evict { host }
+            | Action::Stop { host }
+            | Action::Leave { host, .. }
             | Action::Start { host, .. }
             | Action::Snapshot { host }
             | Action::Pause { host }
@@ -420,12 +526,12 @@ impl Action {
             Action::Cut { from, to } | Action::Mend { from, to } => vec![*from, *to],
             Action::Reset { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),
-            Action::MendAll | Action::Loss { .. } => Vec::new(),
+            Action::MendAll | Action::Loss { .. } | Action::Skip { .. } => Vec::new(),
         }
     }
 
     /// Whether it is a client operation and not a fault.
     pub fn is_work(&self) -> bool {
-        matches!(self, Action::Write { .. } | Action::Put { .. })
+        matches!(self, Action::Write { .. } | Action::Put { .. } | Action::DeleteRecord { .. })
     }
 }

@@ -43,11 +43,13 @@ impl Outcome {
 }
 
 /// The faults, by their name in the tally.
-const FAULTS: [&str; 14] = [
+const FAULTS: [&str; 16] = [
     "kills",
     "power_cuts",
+    "shutdowns",
     "leaves",
     "pauses",
+    "absences",
     "cuts",
     "partitions",
     "resets",
@@ -124,7 +126,6 @@ fn outcome(world: &World, checkers: &Checkers, recorder: &Recorder) -> Outcome {
 pub fn patience(plan: &Plan) -> Patience {
     let network = &plan.network;
     let round_trip = Duration::from_micros(2 * (network.latency_us.1 + network.distance_us));
-    let has = |what: fn(&Action) -> bool| plan.steps.iter().any(|step| what(&step.action));
     let slow = match plan.profile {
         Profile::Fast | Profile::Lan => 1,
         Profile::Wan => 2,
@@ -138,8 +139,8 @@ pub fn patience(plan: &Plan) -> Patience {
     };
     let retries = round_trip.max(Duration::from_millis(30)) * lossy;
     // With advertised stalls, a decision by silence alone takes four times as long as phi does.
-    let cuts = has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
-    let stalls = has(|action| matches!(action, Action::Pause { .. }));
+    let cuts = plan.has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
+    let stalls = plan.has(|action| matches!(action, Action::Pause { .. } | Action::Skip { .. }));
     let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)

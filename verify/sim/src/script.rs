@@ -9,17 +9,19 @@
 //! | `overlay HOSTS [seed=N] [profile=lan] [transport=tcp] [latency=MS] [loss=SHARE]` | creates an overlay with all hosts joined to n0, at time zero |
 //! | `run TIME [frames \| WORD…]` | advances time; prints events and received frames: all, or those with one of these words |
 //! | `quietly TIME` | advances time without output |
-//! | `kill H`, `power-cut H`, `leave H`, `pause H`, `resume H`, `start H [wiped\|rolled-back]`, `snapshot H` | a fault on a host |
+//! | `kill H`, `power-cut H`, `stop H`, `leave H`, `pause H`, `resume H`, `start H [wiped\|rolled-back]`, `snapshot H` | a fault on a host |
+//! | `skip DAYS` | days pass in one step, while every machine sleeps or is off: `skip 30d` |
 //! | `evict H` | the admin n0 evicts a member |
 //! | `cut A B`, `mend A B`, `partition A…`, `mend-all`, `reset A B` | a fault in the network |
 //! | `set H KEY VALUE`, `delete H KEY`, `add H KEY ELEMENT`, `remove H KEY ELEMENT`, `count H KEY N` | a client writes, without waiting for the answer |
+//! | `wait H majority\|online\|all KEY VALUE` | the same as `set`, with a wait for other members |
 //! | `hold H KIND` | delays frames of this kind (`push`, `chunk`, …) before H receives them |
 //! | `release H [in-reverse]` | delivers the delayed frames |
 //! | `show H [KEY]` | prints H's state |
 //! | `members H` | prints H's view |
 
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, NetworkPlan, Plan, Transport};
+use crate::plan::{Action, LaptopPlan, NetworkPlan, Plan, Transport, WaitFor};
 use crate::sabotage::Saboteur;
 use crate::words::{self, Line};
 use crate::world::World;
@@ -163,11 +165,24 @@ impl Stage {
             }
             ("show", [host, keys @ ..]) => return show(world, find(world, host)?, keys.first().copied()),
             ("members", [host]) => return members(world, find(world, host)?),
-            ("evict", [host]) => world.evict(find(world, host)?),
+            ("skip", [days]) => {
+                let days: u64 = number(days.strip_suffix('d').ok_or("skip takes days: 30d")?)?;
+                world.skip(Duration::from_secs(days * 24 * 3_600));
+            }
+            ("wait", [host, wait, key, value]) => {
+                let wait = match *wait {
+                    "majority" => WaitFor::Majority,
+                    "online" => WaitFor::Online,
+                    "all" => WaitFor::All,
+                    _ => return Err(format!("unknown wait `{wait}`")),
+                };
+                let (host, op) = (find(world, host)?, op("set", key, Some(value))?);
+                world.write_ops(host, vec![op], wait);
+            }
             ("set" | "delete" | "add" | "remove" | "count", [host, key, value @ ..]) => {
                 let op = op(name, key, value.first().copied())?;
                 let host = find(world, host)?;
-                world.write_ops(host, vec![op], crate::plan::WaitFor::Local);
+                world.write_ops(host, vec![op], WaitFor::Local);
             }
             (name, hosts) => {
                 let action = action(name, hosts, world)?;
@@ -191,6 +206,7 @@ impl Stage {
             newer: Vec::new(),
             gone: Vec::new(),
             hostile: Vec::new(),
+            laptops: LaptopPlan::default(),
             steps: Vec::new(),
         };
         for setting in settings {
@@ -252,7 +268,9 @@ fn action(name: &str, words: &[&str], world: &World) -> Result<Action, String> {
             match name {
                 "kill" => Action::Kill { host },
                 "power-cut" => Action::PowerCut { host },
-                "leave" => Action::Leave { host },
+                "stop" => Action::Stop { host },
+                "leave" => Action::Leave { host, force: false },
+                "evict" => Action::Evict { host },
                 "pause" => Action::Pause { host },
                 "resume" => Action::Resume { host },
                 "snapshot" => Action::Snapshot { host },

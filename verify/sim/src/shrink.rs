@@ -52,15 +52,19 @@ fn smaller(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
         candidate.newer.retain(|host| host.0 < last);
         candidate.gone.retain(|host| host.0 < last);
         candidate.hostile.retain(|hostile| hostile.host.0 < last);
+        candidate.laptops.keep_below(last);
         if !attempt(&mut best, candidate, fails) {
             break;
         }
     }
-    let ordinary: [fn(&mut Plan); 4] = [
+    let ordinary: [fn(&mut Plan); 7] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
         |plan| plan.newer.clear(),
         |plan| plan.gone.clear(),
+        |plan| plan.laptops.readers.clear(),
+        |plan| plan.laptops.guests.clear(),
+        |plan| plan.laptops.read_ms = 0,
     ];
     for change in ordinary {
         let mut candidate = best.clone();

@@ -4,10 +4,12 @@
 //! host that is always partitioned never fills its queues (Groce and others, "Swarm Testing", ISSTA 2012). So each seed
 //! draws its kinds of fault, the size of the overlay, and the properties of network and clients.
 
+mod laptops;
+
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRole, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
-    Wish,
+    Action, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, StatePlan, Step, Transport, Trick,
+    WaitFor, Wish,
 };
 use chinwag_membership::Profile;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -34,6 +36,8 @@ pub struct Wishes {
     pub transport: Option<Transport>,
     /// No faults except those requested.
     pub quiet: bool,
+    /// Whether the hosts live as laptops do.
+    pub laptops: Option<bool>,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -49,7 +53,7 @@ enum Kind {
     Clocks,
     SlowDisks,
     FullDisks,
-    Leaves,
+    Departures,
     Losses,
 }
 
@@ -64,7 +68,7 @@ const KINDS: [Kind; 12] = [
     Kind::Clocks,
     Kind::SlowDisks,
     Kind::FullDisks,
-    Kind::Leaves,
+    Kind::Departures,
     Kind::Losses,
 ];
 
@@ -103,6 +107,7 @@ pub fn draw(seed: u64, wishes: &Wishes) -> Plan {
         newer: if rng.random_bool(0.2) { (0..hosts).step_by(2).map(Host).collect() } else { Vec::new() },
         gone: Vec::new(),
         hostile: Vec::new(),
+        laptops: LaptopPlan::default(),
         steps: Vec::new(),
     };
     let mut fate = Fate { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
@@ -116,11 +121,14 @@ pub fn draw(seed: u64, wishes: &Wishes) -> Plan {
         fate.halve(lasts_ms);
     }
     fate.work(wishes);
-    spare_forgetful_clocks(&mut plan);
     if !wishes.quiet {
         draw_hostile(&mut plan);
     }
-    if !plan.gone.is_empty() {
+    let is_experiment = wishes.quiet || wishes.partition_ms.is_some() || wishes.hosts.is_some();
+    laptops::draw(&mut plan, wishes.laptops.or(is_experiment.then_some(false)));
+    if plan
+        .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.gone.contains(host)))
+    {
         // Long enough for every host to detect it.
         plan.calm_ms = if plan.profile == Profile::Wan { 95_000 } else { 50_000 };
     }
@@ -173,18 +181,6 @@ const BEGIN_MS: u64 = 5_000;
 /// Time until all members know an advertised stall; the `wan` profile takes twice as long.
 const ADMITTED_MS: u64 = 12_000;
 const NOT_EMPTY: &str = "an element, because the list is not empty";
-
-/// Removes an unrecoverable combination of faults. A host that loses its generations *and* whose clock is behind starts
-/// with a generation below its previous one. Its peers report that, and it stops until an administrator sets the clock.
-/// The daemon behaves as specified, but the run would never end.
-fn spare_forgetful_clocks(plan: &mut Plan) {
-    let forgets = |step: &Step| match step.action {
-        Action::Start { host, damage: Some(Damage::Wiped | Damage::RolledBack) } => Some(host),
-        _ => None,
-    };
-    let forgetful: BTreeSet<Host> = plan.steps.iter().filter_map(forgets).collect();
-    plan.steps.retain(|step| !matches!(step.action, Action::Clock { host, .. } if forgetful.contains(&host)));
-}
 
 /// Draws mostly few hosts: most bugs need only three.
 fn draw_hosts(rng: &mut ChaCha8Rng) -> u32 {
@@ -280,9 +276,12 @@ impl Fate<'_> {
                     self.push(at, Action::Loss { share });
                     self.push(at + lasts, Action::Loss { share: self.plan.network.loss });
                 }
-                Kind::Leaves => self.push(at, Action::Leave { host }),
+                Kind::Departures => {
+                    self.push(at, Action::Stop { host });
+                    self.plan.gone.push(host);
+                }
             }
-            if matches!(kind, Kind::Leaves | Kind::Damage | Kind::Partitions) {
+            if matches!(kind, Kind::Departures | Kind::Damage | Kind::Partitions) {
                 return;
             }
         }

@@ -211,6 +211,8 @@ pub(crate) fn of_fact(fact: &Fact) -> Option<String> {
         Fact::Stopped { host, how: Stop::Killed } => format!("-- {host} is killed"),
         Fact::Stopped { host, how: Stop::PowerCut } => format!("-- {host} loses its power"),
         Fact::Stopped { host, how: Stop::Clean } => format!("-- {host} ends"),
+        Fact::Skipped { time } => format!("-- {} hours pass", time.as_secs() / 3_600),
+        Fact::RecordDeleteAsked { request, key } => format!("request {} deletes the record {key}", request.0),
         Fact::Paused { host } => format!("-- {host} is stopped"),
         Fact::Resumed { host } => format!("-- {host} goes on"),
         Fact::Damaged { host, how, lost } => {

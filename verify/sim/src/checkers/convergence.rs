@@ -7,7 +7,7 @@
 //! - After `Meshed`, or after the last write, the digests of state *and* clock become equal on all hosts within
 //!   [`Patience::converged`], and stay equal. Equal state with unequal clocks is a violation: an update is missing
 //!   somewhere, even if no value shows it.
-//! - At the end, two hosts with equal state digests show the same value under each key. Leases (under `lent/`) are
+//! - At the end, two hosts with equal state digests show the same value under each key. Leases (under `lent/` and `ttl/`) are
 //!   exempt, because each host expires them by its own clock.
 //!
 //! There are no exceptions, because no fault happens after `Healed`.
@@ -197,7 +197,7 @@ impl Convergence {
     }
 
     fn compare_reads(&mut self, wrong: &mut Vec<String>) {
-        for (key, groups) in self.reads.iter().filter(|(key, _)| key.namespace() != "lent") {
+        for (key, groups) in self.reads.iter().filter(|(key, _)| !matches!(key.namespace(), "lent" | "ttl")) {
             self.compared += 1;
             let mut first: BTreeMap<Digest, (usize, Host)> = BTreeMap::new();
             let shown = groups.iter().enumerate().filter(|_| groups.len() > 1);

@@ -112,6 +112,7 @@ impl Checker for CrashKnown {
                 self.open(*host, *how, now);
             }
             Fact::Paused { host } => self.excuse(*host),
+            Fact::Skipped { .. } => self.crashes.values_mut().for_each(|crash| crash.is_clear = false),
             Fact::Cut { .. } if !was_cut => {
                 self.crashes.values_mut().for_each(|crash| crash.is_clear = false);
             }

@@ -89,6 +89,13 @@ impl Excuses {
                 self.disturbed.insert(*host);
                 self.forgivable += u64::from(self.is_forgiven(*host, now));
             }
+            // No advertised stall covers a sleep.
+            Fact::Skipped { .. } => {
+                self.stalls
+                    .values_mut()
+                    .for_each(|it| *it = Stalls { began: Some(now), ..Stalls::default() });
+                self.disturbed.extend(self.stalls.keys());
+            }
             Fact::Cut { from, to } => {
                 self.apart.entry(*from).or_default().insert(*to);
                 self.apart.entry(*to).or_default().insert(*from);

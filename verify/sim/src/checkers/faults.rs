@@ -52,6 +52,10 @@ impl Faults {
                 }
                 self.change(*host, now);
             }
+            Fact::Skipped { .. } => {
+                let sleepers: Vec<usize> = self.running.iter().collect();
+                sleepers.into_iter().for_each(|index| self.change(Host(index as u32), now));
+            }
             Fact::Evicted { about, .. } if self.runs(*about) => {
                 self.evicted.insert(*about);
             }

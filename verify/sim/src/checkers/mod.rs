@@ -15,16 +15,19 @@ pub mod authorship;
 pub mod bounds;
 pub mod convergence;
 pub mod counters;
+pub mod counts;
 pub mod crash_known;
 pub mod erasure;
 pub mod eviction;
 pub mod false_death;
 pub mod incarnations;
+pub mod lasting_difference;
 pub mod reach;
 pub mod records;
 pub mod resurrection;
 pub mod set_full;
 pub mod tokens;
+pub mod ttl;
 
 #[cfg(test)]
 mod history;
@@ -34,16 +37,19 @@ pub use authorship::Authorship;
 pub use bounds::Bounds;
 pub use convergence::Convergence;
 pub use counters::Counters;
+pub use counts::Counts;
 pub use crash_known::{CrashKnown, Detection};
 pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
 pub use incarnations::Incarnations;
+pub use lasting_difference::LastingDifference;
 pub use reach::Reach;
 pub use records::Records;
 pub use resurrection::Resurrection;
 pub use set_full::SetFull;
 pub use tokens::Tokens;
+pub use ttl::Ttl;
 
 use crate::observation::Observation;
 use chinwag_base::Moment;
@@ -105,6 +111,9 @@ pub fn all(patience: Patience) -> Checkers {
         Box::new(Bounds::default()),
         Box::new(Records::default()),
         Box::new(Reach::default()),
+        Box::new(Counts::default()),
+        Box::new(Ttl::default()),
+        Box::new(LastingDifference::default()),
     ])
 }
 

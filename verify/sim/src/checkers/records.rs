@@ -3,6 +3,9 @@
 //! A put that is answered as stored is durable on the requested number of owners, and owners hand over their records,
 //! so each such element must be in every read at the end. Elements that were only on a damaged disk are excused. An
 //! element whose put was unanswered, or not fully stored, may or may not be present.
+//!
+//! A deleted record doesn't return: once the delete of a record with one element is answered as stored, no read after healing
+//! shows that element. Excused if a fault destroyed the last tombstone, or restored the record from a backup.
 
 use super::Checker;
 use super::bits::Bits;
@@ -15,9 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Records {
     requests: BTreeMap<Request, (Key, Value)>,
     elements: BTreeMap<Key, BTreeMap<Value, Element>>,
+    /// Deletes by request.
+    deletes: BTreeMap<Request, Key>,
+    /// The keys of all deletes, and whether one of them is stored.
+    deleted: BTreeMap<Key, bool>,
     is_healed: bool,
     readers: Bits,
     compared: u64,
+    deletions: u64,
 }
 
 #[derive(Debug, Default)]
@@ -37,7 +45,14 @@ impl Checker for Records {
                 self.requests.insert(*request, (key.clone(), element.clone()));
                 self.elements.entry(key.clone()).or_default().entry(element.clone()).or_default();
             }
+            Fact::RecordDeleteAsked { request, key } => {
+                self.deletes.insert(*request, key.clone());
+                self.deleted.entry(key.clone()).or_default();
+            }
             Fact::RecordAnswered { request, stored: true } => {
+                if let Some(key) = self.deletes.get(request) {
+                    self.deleted.insert(key.clone(), true);
+                }
                 if let Some(element) = self.element_of(*request) {
                     element.is_stored = true;
                 }
@@ -67,6 +82,7 @@ impl Checker for Records {
     fn looked_at(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("stored elements of records compared", self.compared),
+            ("deleted records compared", self.deletions),
             ("hosts used to read records", self.readers.len() as u64),
         ]
     }
@@ -97,6 +113,16 @@ impl Records {
             return;
         }
         self.readers.insert(host.index());
+        if let Some(&is_stored) = self.deleted.get(key) {
+            // With several elements it is unknown which of them the delete has seen.
+            if is_stored && elements.len() == 1 && elements.values().all(|it| !it.is_lost) {
+                self.deletions += 1;
+                if !shown.is_empty() {
+                    wrong.push(format!("the deleted record {key} is back, read through {host}"));
+                }
+            }
+            return;
+        }
         for (element, _) in elements.iter().filter(|(_, it)| it.is_stored && !it.is_lost) {
             self.compared += 1;
             if !shown.contains(element) {
@@ -163,5 +189,24 @@ mod tests {
         assert_eq!(then(lost("rec", "a", Some(1))), 0);
         assert_eq!(then(lost("rec", "b", Some(2))), 1);
         assert_eq!(then(lost("other", "a", None)), 1);
+    }
+
+    #[test]
+    fn a_deleted_record_stays_deleted() {
+        let violations = |stored, between: Fact| {
+            let (host, key) = (Host(0), key("rec/1"));
+            let history = [
+                Fact::RecordAsked { request: Request(1), host, key: key.clone(), element: value("a") },
+                Fact::RecordDeleteAsked { request: Request(2), key: key.clone() },
+                Fact::RecordAnswered { request: Request(2), stored },
+                between,
+                Fact::Healed,
+                Fact::RecordShown { host, key, elements: Some(values(&["a"])) },
+            ];
+            judge_untimed(&mut Records::default(), history).len()
+        };
+        assert_eq!(violations(true, started(1)), 1);
+        assert_eq!(violations(false, started(1)), 0, "the delete may have had no effect");
+        assert_eq!(violations(true, damaged(1, [lost("rec/1", "a", None)])), 0);
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::observation::Host;
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRole, NetworkPlan, Plan, StatePlan, Step, Transport, Trick, WaitFor,
-    Wish,
+    Action, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, StatePlan, Step, Transport, Trick,
+    WaitFor, Wish,
 };
 use crate::run::{run, run_in};
 use crate::sabotage::Saboteur;
@@ -57,6 +57,7 @@ fn busy(seed: u64) -> Plan {
         newer: Vec::new(),
         gone: Vec::new(),
         hostile: Vec::new(),
+        laptops: LaptopPlan::default(),
         steps,
     }
 }
@@ -71,7 +72,7 @@ fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
 
 /// Runs the plans with the mutant until `checker` detects it. The unmodified run of the same plan must pass.
 #[track_caller]
-fn killed_by<S: Saboteur + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
+pub(super) fn killed_by<S: Saboteur + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
     let mut caught = BTreeSet::new();
     for plan in plans {
         let sound = run(plan);
@@ -357,7 +358,7 @@ fn finds(found: Found, mut output: Output) -> Vec<Output> {
 }
 
 /// Datagrams with some loss; no host is cut off or stopped, and there are few writes.
-fn calm(seed: u64, loss: f64) -> Plan {
+pub(super) fn calm(seed: u64, loss: f64) -> Plan {
     let mut plan = busy(seed);
     plan.network = NetworkPlan { loss, transport: Transport::Datagrams, ..plan.network };
     plan.steps.retain(|step| step.action.is_work() && step.at_ms < 8_000);

@@ -45,8 +45,11 @@ pub(crate) struct Args {
     /// No faults except those requested by other flags, and a network with latency only
     #[arg(long)]
     pub(crate) quiet: bool,
+    /// Whether hosts are shut down, sleep for weeks, leave and join, instead of the seed's choice
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) laptops: Option<bool>,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -89,6 +92,7 @@ impl Args {
             profile: self.profile,
             transport: self.transport,
             quiet: self.quiet,
+            laptops: self.laptops,
         }
     }
 
@@ -103,6 +107,7 @@ impl Args {
         words.extend(self.profile.map(|profile| format!("--profile {profile:?}").to_lowercase()));
         words.extend(self.transport.map(|transport| format!("--transport {transport:?}").to_lowercase()));
         words.extend(self.quiet.then(|| "--quiet".to_owned()));
+        words.extend(self.laptops.map(|laptops| format!("--laptops {laptops}")));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::World;
 use super::machine::Open;
+use crate::checkers::ttl;
 use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{WaitFor, Wish};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
@@ -26,14 +27,14 @@ const READ_MAX: Duration = Duration::from_secs(15);
 const TOKENS: f64 = 0.2;
 
 impl World {
-    fn next_request(&mut self) -> u64 {
+    pub(super) fn next_request(&mut self) -> u64 {
         self.requests += 1;
         self.requests
     }
 
     /// Performs a client's write, if it is possible at this time.
     pub(crate) fn write(&mut self, host: Host, wishes: &[Wish], wait: WaitFor) {
-        if !self.machines[host.index()].runs() {
+        if self.serving(host).is_none() {
             return self.count("clients_without_a_daemon");
         }
         let number = self.next_request();
@@ -57,7 +58,7 @@ impl World {
     /// Performs the given operations as one write.
     pub(crate) fn write_ops(&mut self, host: Host, ops: Vec<Op>, wait: WaitFor) {
         let number = self.next_request();
-        if self.machines[host.index()].runs() {
+        if self.serving(host).is_some() {
             self.ask_to_write(host, number, ops, wait);
         }
     }
@@ -66,14 +67,17 @@ impl World {
         let request = Request(number);
         self.keys.extend(ops.iter().map(|op| op.key().clone()));
         self.observe(Fact::Asked { request, host, ops: Arc::from(ops.clone()) });
-        self.machines[host.index()].open.insert(number, Open::Write(request));
+        self.machines[host.index()].open.insert(number, Open::Write(request, wait));
         self.count("writes");
         let wait = match wait {
             WaitFor::Local => Wait::Local,
             WaitFor::Majority => Wait::Majority,
+            WaitFor::Online => Wait::Online,
             WaitFor::All => Wait::All,
         };
-        let wait_until = (wait != Wait::Local).then(|| self.moment_of(host) + WAIT_MAX);
+        // Every second client gives no timeout, so that its wait ends once the online members can't meet it.
+        let wait_until =
+            (wait != Wait::Local && number.is_multiple_of(2)).then(|| self.moment_of(host) + WAIT_MAX);
         self.give(host, chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until });
     }
 
@@ -81,13 +85,17 @@ impl World {
     pub(crate) fn answered(&mut self, host: Host, request: RequestId, reply: Reply, node: &Node) {
         let Some(open) = self.machines[host.index()].open.remove(&request.0) else { return };
         match (open, reply) {
-            (Open::Write(request), Reply::Gossip(Written(Ok(written)))) => {
+            (Open::Write(request, wait), Reply::Gossip(Written(Ok(written)))) => {
+                if written.met {
+                    self.wait_met(host, request, wait, &written.token);
+                }
                 self.acknowledged(request, &written)
             }
-            (Open::Write(request), Reply::Gossip(Written(Err(_)))) => {
+            (Open::Write(request, _), Reply::Gossip(Written(Err(_)))) => {
                 self.count("writes_refused");
                 self.observe(Fact::Answered { request, answer: Answer::Refused });
             }
+            (Open::Leave(leaving), Reply::Left(result)) => self.leave_answered(host, leaving, result),
             (Open::Reach { running }, Reply::Membership(Reached(Some(reached)))) => {
                 self.called(host, running, &reached)
             }
@@ -132,7 +140,7 @@ impl World {
 
     /// Awaits a token at another node.
     fn take_token(&mut self, request: Request, token: Vec<Dot>) {
-        let running = self.running();
+        let running: Vec<Host> = self.hosts().filter(|host| self.machines[host.index()].serves()).collect();
         if running.is_empty() {
             return;
         }
@@ -156,6 +164,19 @@ impl World {
         self.count("puts");
         let ask = Ask::Put { key, edit: Edit::Add(element), expires: None, quorum: None };
         self.ask(host, number, ask, ASK_MAX);
+    }
+
+    /// Deletes a record.
+    pub(crate) fn delete_record(&mut self, host: Host, record: u32) {
+        if !self.machines[host.index()].runs() {
+            return self.count("clients_without_a_daemon");
+        }
+        let number = self.next_request();
+        let (request, key) = (Request(number), key("rec", record));
+        self.observe(Fact::RecordDeleteAsked { request, key: key.clone() });
+        self.machines[host.index()].open.insert(number, Open::Put(request));
+        self.count("record_deletes");
+        self.ask(host, number, Ask::Put { key, edit: Edit::Delete, expires: None, quorum: None }, ASK_MAX);
     }
 
     /// Makes a reach call from a running host.
@@ -238,6 +259,10 @@ fn op_of(node: &Node, wish: Wish, name: &str, draw: u64) -> Option<Op> {
             }
         }
         Wish::Set(k) => Op::Set { key: place("reg", k), value: value(name) },
+        Wish::Ttl(ms) => {
+            let key = format!("{}/{name}", ttl::NAMESPACE).parse().expect("a key, because it is short");
+            Op::Lend { term: Term::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
+        }
         Wish::Delete(k) => {
             let key = place("reg", k);
             replica.get(&key)?;

@@ -3,7 +3,7 @@
 //! The disk behaves as the daemon's two stores promise: a batch is written completely or not at all, and damaged rows
 //! are recognised. A batch in progress during a power cut may or may not be written; the world draws which.
 
-use crate::observation::Damage;
+use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
 use chinwag_dht::{Body, Change, Held, Id};
@@ -21,6 +21,10 @@ pub(crate) struct Disk {
     pub(crate) state: MemoryStore,
     /// The writes that it contains.
     covers: Clock,
+    /// The writes that it contained before it was damaged.
+    covered: Clock,
+    /// The hosts that were ever stored as members, or that all hosts knew when this one joined.
+    pub(crate) acquainted: BTreeSet<Host>,
     /// The clock of a running transfer of whole cells.
     promised: Clock,
     /// Keys whose cells are damaged.
@@ -93,6 +97,13 @@ impl Disk {
         dots.iter().all(|dot| self.covers.covers(*dot))
     }
 
+    /// Whether it contains these writes, or did before it was damaged.
+    pub(crate) fn has_ever_stored(&self, writes: &Clock) -> bool {
+        writes.minus(&self.covers).all(|(replica, mut counters)| {
+            counters.all(|counter| self.covered.covers(Dot::new(replica, counter)))
+        })
+    }
+
     pub(crate) fn take_snapshot(&mut self) {
         let mut copy = self.clone();
         copy.snapshot = None;
@@ -102,8 +113,14 @@ impl Disk {
     /// Damages the disk. Comparing it with its earlier state gives the losses.
     pub(crate) fn damage(&mut self, how: Damage, rng: &mut ChaCha8Rng) {
         let (full, slow_us) = (self.full, self.slow_us);
+        let mut covered = std::mem::take(&mut self.covered);
+        covered.merge(&self.covers);
         match how {
-            Damage::Wiped => *self = Disk::default(),
+            Damage::Wiped => {
+                // The daemon notices that its list of members is lost.
+                let members = Arc::new(StoredMembers { is_partial: true, ..StoredMembers::default() });
+                *self = Disk { members, ..Disk::default() };
+            }
             Damage::RolledBack => {
                 if let Some(snapshot) = self.snapshot.take() {
                     *self = *snapshot;
@@ -111,7 +128,7 @@ impl Disk {
             }
             Damage::Corrupt => self.corrupt(rng),
         }
-        (self.full, self.slow_us) = (full, slow_us);
+        (self.full, self.slow_us, self.covered) = (full, slow_us, covered);
     }
 
     /// Makes about one row in eight of each table fail its checksum.

@@ -7,10 +7,10 @@ use chinwag_base::limits;
 use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_gossip::Path;
 use chinwag_membership::State;
-use chinwag_node::Event;
+use chinwag_node::{Event, Node};
 
 impl World {
-    pub(crate) fn event(&mut self, host: Host, event: Event) {
+    pub(crate) fn event(&mut self, host: Host, event: Event, node: &Node) {
         if self.is_traced()
             && let Some(text) = crate::words::of_event(self, host, &event)
         {
@@ -18,7 +18,7 @@ impl World {
         }
         match event {
             Event::Membership(event) => self.membership_event(host, event),
-            Event::Gossip(event) => self.gossip_event(host, event),
+            Event::Gossip(event) => self.gossip_event(host, event, node),
             Event::Dht(event) => self.dht_event(&event),
             Event::FrameRefused { .. } => self.count("frames_not_understood"),
         }
@@ -87,11 +87,12 @@ impl World {
         if let Some(about) = self.host_of(&id)
             && about != host
         {
+            self.machines[host.index()].shown.insert(about);
             self.observe(Fact::Believed { host, about, state, generation, incarnation, unverified });
         }
     }
 
-    fn gossip_event(&mut self, host: Host, event: chinwag_gossip::Event) {
+    fn gossip_event(&mut self, host: Host, event: chinwag_gossip::Event, node: &Node) {
         use chinwag_gossip::Event as E;
         match event {
             E::Applied { change, path, .. } => {
@@ -112,9 +113,17 @@ impl World {
             E::ExchangeDone { .. } => self.count("exchanges"),
             E::CatchUpBegan | E::CaughtUp { .. } => {}
             E::ExchangeAbandoned { .. } => self.count("exchanges_abandoned"),
-            E::Converged { .. } => self.count("converged"),
+            E::Converged { .. } => {
+                self.count("converged");
+                self.converged(host, node);
+            }
             E::Partial { .. } => self.count("partial"),
-            E::Stuck { .. } => self.count("stuck"),
+            E::Stuck { peer, .. } => {
+                self.count("stuck");
+                if let Some(peer) = self.host_of(&peer) {
+                    self.observe(Fact::DifferenceReported { host, peer });
+                }
+            }
             E::Diverged { .. } => self.count("diverged"),
             E::Behind { .. } => self.count("behind"),
             E::Corrupt { .. } => {

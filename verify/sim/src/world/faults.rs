@@ -1,13 +1,14 @@
 //! Faults: process starts and stops, pauses, cuts, disk damage.
 
-use super::World;
 use super::disk::Disk;
 use super::happening::Happening;
-use super::machine::{FOUNDER, Run, overlay};
+use super::machine::{Run, overlay};
+use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, Lost as LostWrite, Stop};
-use crate::plan::{Action, Hostile, StatePlan, Transport};
-use chinwag_base::{Generation, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
+use crate::plan::{Action, StatePlan, Transport};
+use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
+use chinwag_dht::{Held, RecordKey};
 use chinwag_membership::Lost;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
 use rand::RngExt;
@@ -22,7 +23,12 @@ impl World {
             Action::Put { host, record } => self.put(host, record),
             Action::Kill { host } => self.stop(host, Stop::Killed),
             Action::PowerCut { host } => self.stop(host, Stop::PowerCut),
-            Action::Leave { host } => self.give(host, chinwag_membership::Input::Stop),
+            Action::Stop { host } => self.give(host, chinwag_membership::Input::Stop),
+            Action::Leave { host, force } => self.leave(host, force),
+            Action::DeleteRecord { host, record } => self.delete_record(host, record),
+            Action::Skip { ms } => self.skip(std::time::Duration::from_millis(ms)),
+            Action::Grant { host, for_ms } => self.grant(host, for_ms),
+            Action::Evict { host } => self.evict(host),
             Action::Start { host, damage } => self.start(host, damage),
             Action::Snapshot { host } => self.machines[host.index()].disk.take_snapshot(),
             Action::Pause { host } => self.pause(host),
@@ -54,10 +60,13 @@ impl World {
 
     /// Starts a process, if none runs on the host.
     pub(crate) fn start(&mut self, host: Host, damage: Option<Damage>) {
-        if self.machines[host.index()].is_up() {
+        let machine = &self.machines[host.index()];
+        let before = machine.run;
+        let lacks_inviter =
+            before == Run::Never && self.plan.laptops.is_newcomer(host) && self.inviters(host).is_empty();
+        if machine.is_up() || machine.left.is_some() || lacks_inviter {
             return;
         }
-        let before = self.machines[host.index()].run;
         if let Some(how) = damage {
             self.damage(host, how);
         }
@@ -89,10 +98,21 @@ impl World {
         };
         let seed = self.rng.random();
         let machine = &mut self.machines[host.index()];
-        let node = Node::new(config, me, recovered, seed, machine.moment(self.now));
+        let (local, read_ms) = (machine.moment(self.now), self.plan.laptops.read_ms);
+        let node = if before != Run::Never && read_ms > 0 {
+            let state = std::mem::take(&mut recovered.state);
+            let (node, build) = Node::without_state(config, me, recovered, seed, local);
+            machine.reading = Some(Box::new(move || build(state)));
+            let takes = std::time::Duration::from_millis(self.rng.random_range(0..read_ms));
+            self.queue.put(self.now + takes, Happening::Recover(host, life));
+            node
+        } else {
+            Node::new(config, me, recovered, seed, local)
+        };
         machine.node = Some(Box::new(node));
         machine.run = Run::Runs;
         machine.life = life;
+        machine.shown.clear();
         machine.restarted = (before != Run::Never).then_some(self.now);
         machine.tick_at = None;
         self.count(if before == Run::Never { "starts" } else { "restarts" });
@@ -127,16 +147,6 @@ impl World {
         Config { membership, gossip, dht: chinwag_dht::Config::default(), verifier: self.verifier.clone() }
     }
 
-    /// Gives a node without known members a seed address: the first host, or another one if that doesn't run.
-    fn introduce(&mut self, host: Host) {
-        let others: Vec<Host> = self.running().into_iter().filter(|other| *other != host).collect();
-        let Some(first) = others.first().copied() else { return };
-        let seed = if first == Host(0) { first } else { others[self.rng.random_range(0..others.len())] };
-        let machine = &self.machines[seed.index()];
-        let (peer, addresses) = (machine.id, vec![machine.address]);
-        self.give(host, chinwag_membership::Input::Seed { peer, addresses });
-    }
-
     /// Ends a process. A commit in progress may or may not be written.
     pub(crate) fn stop(&mut self, host: Host, how: Stop) {
         if !self.machines[host.index()].is_up() {
@@ -164,6 +174,7 @@ impl World {
         }
         machine.run = Run::Off(how);
         machine.node = None;
+        machine.reading = None;
         machine.tick_at = None;
         machine.inbox.clear();
         machine.waiting.clear();
@@ -173,7 +184,7 @@ impl World {
         self.count(match how {
             Stop::Killed => "kills",
             Stop::PowerCut => "power_cuts",
-            Stop::Clean => "leaves",
+            Stop::Clean => "shutdowns",
         });
         self.observe(Fact::Stopped { host, how });
         for link in links.into_values() {
@@ -185,6 +196,9 @@ impl World {
                 }
                 (Stop::Killed, Transport::Quic) | (Stop::PowerCut, _) => self.expect_idle(link.connection),
             }
+        }
+        if let Some(leaving) = self.machines[host.index()].left {
+            self.erase(host, leaving);
         }
     }
 
@@ -206,34 +220,17 @@ impl World {
 
     pub(crate) fn pause(&mut self, host: Host) {
         if self.machines[host.index()].runs() {
-            self.machines[host.index()].run = Run::Paused(self.now);
-            self.machines[host.index()].tick_at = None;
+            self.suspend(host);
             self.count("pauses");
             self.observe(Fact::Paused { host });
         }
     }
 
-    /// Resumes a process: it receives the duration of its stall and the queued frames, in either order, and runs its
-    /// timers after that.
     pub(crate) fn resume(&mut self, host: Host) {
-        let Run::Paused(since) = self.machines[host.index()].run else { return };
-        self.machines[host.index()].run = Run::Runs;
-        self.observe(Fact::Resumed { host });
-        let stalled = chinwag_membership::Input::Stalled { lasted: self.now.since(since) };
-        let first = self.rng.random_bool(0.5);
-        if first {
-            self.give(host, stalled.clone());
+        if matches!(self.machines[host.index()].run, Run::Paused(_)) {
+            self.observe(Fact::Resumed { host });
+            self.wake(host);
         }
-        for input in std::mem::take(&mut self.machines[host.index()].waiting) {
-            self.give(host, input);
-        }
-        for arrived in std::mem::take(&mut self.machines[host.index()].inbox) {
-            self.happen(arrived);
-        }
-        if !first {
-            self.give(host, stalled);
-        }
-        self.expect_tick(host);
     }
 
     pub(crate) fn cut(&mut self, from: Host, to: Host) {
@@ -285,9 +282,11 @@ impl World {
             Damage::RolledBack => "disks_rolled_back",
             Damage::Corrupt => "disks_corrupt",
         });
+        self.disks_lost += 1;
         let before = self.machines[host.index()].disk.clone();
         self.machines[host.index()].disk.damage(how, &mut self.rng);
-        let lost = self.lost_with(&before);
+        let mut lost = self.lost_with(&before);
+        lost.extend(self.restored_records(host, &before));
         if !lost.is_empty() {
             self.count("sole_copies_lost");
         }
@@ -311,11 +310,38 @@ impl World {
                 .flat_map(elements_of)
                 .collect();
             let chinwag_dht::RecordKey::Cell(key) = &held.key else { continue };
+            let mut copies = self.honest().filter_map(|machine| machine.disk.records.get(id));
+            if held.is_tombstone() && !copies.any(Held::is_tombstone) {
+                lost.push(LostWrite { key: key.clone(), value: None, request: None });
+            }
             for element in here.into_iter().filter(|element| !elsewhere.contains(element)) {
                 lost.push(LostWrite { key: key.clone(), value: Some(element), request: None });
             }
         }
         lost
+    }
+
+    /// The deletes that a restored disk has undone. After an absence, the members may have dropped their tombstones, because
+    /// all had been in sync.
+    fn restored_records(&self, host: Host, before: &Disk) -> Vec<LostWrite> {
+        if !self.plan.has(|action| matches!(action, Action::Skip { .. })) {
+            return Vec::new();
+        }
+        let records = self.machines[host.index()].disk.records.iter();
+        let restored = records.filter(|(id, held)| {
+            !held.is_tombstone() && before.records.get(id).is_none_or(Held::is_tombstone)
+        });
+        let is_deleted = |key: &Key| {
+            self.plan.has(|it| matches!(it, Action::DeleteRecord { record, .. } if clients::key("rec", *record) == *key))
+        };
+        restored
+            .filter_map(|(_, held)| match &held.key {
+                RecordKey::Cell(key) if is_deleted(key) => {
+                    Some(LostWrite { key: key.clone(), value: None, request: None })
+                }
+                _ => None,
+            })
+            .collect()
     }
 
     /// A write, as it is reported when it is lost.
@@ -337,46 +363,38 @@ impl World {
             let disk = &mut self.machines[host.index()].disk;
             (disk.full, disk.slow_us) = (false, None);
         }
-        for Hostile { host, .. } in self.plan.hostile.clone() {
-            self.stop(host, Stop::Killed);
-        }
+        let retired: Vec<Host> = self.hosts().filter(|host| self.is_retired(*host)).collect();
+        retired.iter().for_each(|host| self.stop(*host, Stop::Killed));
         for host in self.hosts() {
-            match self.machines[host.index()].run {
-                Run::Off(Stop::Killed | Stop::PowerCut)
-                    if !self.plan.gone.contains(&host) && !self.plan.is_hostile(host) =>
-                {
-                    self.start(host, None)
-                }
-                Run::Off(_) => {
-                    self.give_up(host);
-                    self.part_with(host);
-                }
-                Run::Never | Run::Runs | Run::Paused(_) => {}
+            if !self.machines[host.index()].is_up() {
+                self.restart_or_give_up(host);
             }
         }
+        self.administer();
         self.observe(Fact::Healed);
         self.stage = super::finish::Stage::Mesh;
         self.queue.put(self.now, Happening::Look);
     }
 
+    /// Starts the process of a host after the faults, unless the host is gone for good.
+    pub(super) fn restart_or_give_up(&mut self, host: Host) {
+        if self.plan.gone.contains(&host) || self.is_retired(host) {
+            self.give_up(host);
+        } else {
+            self.start(host, None);
+        }
+    }
+
     /// Marks a host as permanently gone: writes that only its disk held are lost.
     pub(crate) fn give_up(&mut self, host: Host) {
-        let disk = std::mem::take(&mut self.machines[host.index()].disk);
+        self.disks_lost += 1;
+        let disk = self.machines[host.index()].disk.clone();
+        self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
         let lost = self.lost_with(&disk);
         if !lost.is_empty() {
             self.count("sole_copies_lost");
         }
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost });
-    }
-
-    /// In every second run, an admin evicts a permanently gone host.
-    fn part_with(&mut self, host: Host) {
-        if host == FOUNDER {
-            return;
-        }
-        if self.plan.seed % 2 == 1 || self.plan.is_hostile(host) {
-            self.evict(host);
-        }
     }
 
     /// Time since the start of the run.

@@ -3,8 +3,10 @@
 use super::World;
 use super::happening::Happening;
 use super::machine::Open;
+use crate::checkers::ttl;
 use crate::observation::{Fact, Host};
-use chinwag_base::{Digest, Moment};
+use crate::plan::{Action, Wish};
+use chinwag_base::{Digest, Key, Moment};
 use chinwag_membership::State;
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +22,10 @@ const READ_MAX: Duration = Duration::from_secs(20);
 /// How long a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
 /// its own clock).
 const HOPE: Duration = Duration::from_secs(31);
+/// Longer than every ttl and than a tombstone's usual life. With the absences of a run it stays below a tombstone's longest life.
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// How long equal states are watched after that year, in which expired values are deleted.
+const CALM_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
 const READERS: usize = 3;
 
@@ -44,6 +50,8 @@ pub(crate) struct Looks {
     since: Duration,
     summed: BTreeMap<Host, (Digest, Digest)>,
     agreed_since: Option<Duration>,
+    /// Whether a [`YEAR`] has passed since the first reads.
+    is_a_year_later: bool,
 }
 
 impl World {
@@ -68,7 +76,11 @@ impl World {
                 } else if self.looks.agreed_since.is_none() {
                     self.looks.agreed_since = Some(elapsed);
                 }
-                let calm = Duration::from_millis(self.plan.calm_ms);
+                let calm = if self.looks.is_a_year_later {
+                    CALM_A_YEAR_LATER
+                } else {
+                    Duration::from_millis(self.plan.calm_ms)
+                };
                 let is_calm = self.looks.agreed_since.is_some_and(|since| elapsed >= since + calm)
                     && elapsed >= self.plan.heal() + calm
                     && self.is_handed_over()
@@ -87,7 +99,13 @@ impl World {
                     .machines
                     .iter()
                     .any(|m| m.open.values().any(|o| matches!(o, Open::Read(_) | Open::Reach { .. })));
-                if !open || in_stage > READ_MAX {
+                let is_read = !open || in_stage > READ_MAX;
+                if is_read && self.has_expiries() && !self.looks.is_a_year_later {
+                    (self.looks.is_a_year_later, self.looks.agreed_since) = (true, None);
+                    self.skip(YEAR);
+                    self.observe(Fact::Healed);
+                    self.enter(Stage::Mesh);
+                } else if is_read {
                     self.sum();
                     self.show_all();
                     self.measure_traffic();
@@ -99,6 +117,14 @@ impl World {
         }
         self.reuse_connections();
         self.queue.put(self.now + LOOK_EVERY, Happening::Look);
+    }
+
+    /// Whether the plan makes values with a ttl, or tombstones. Then all stages are repeated a year later.
+    fn has_expiries(&self) -> bool {
+        self.plan.has(|action| match action {
+            Action::Write { ops, .. } => ops.iter().any(|wish| matches!(wish, Wish::Ttl(_))),
+            action => matches!(action, Action::DeleteRecord { .. }),
+        })
     }
 
     fn enter(&mut self, stage: Stage) {
@@ -115,7 +141,7 @@ impl World {
         let mut digests = BTreeSet::new();
         for host in &running {
             let machine = &self.machines[host.index()];
-            let Some(node) = &machine.node else { return false };
+            let Some(node) = self.serving(*host) else { return false };
             digests.insert(node.membership().digest());
             if node.membership().alive_peers().count() + 1 != running.len() || digests.len() > 1 {
                 return false;
@@ -176,7 +202,7 @@ impl World {
             .steps
             .iter()
             .filter_map(|step| match step.action {
-                crate::plan::Action::Put { record, .. } => Some(record),
+                Action::Put { record, .. } => Some(record),
                 _ => None,
             })
             .collect();
@@ -190,6 +216,12 @@ impl World {
         }
     }
 
+    /// Whether a node's cell of this key has any content, hidden or not.
+    fn stores(&self, host: Host, key: &Key) -> bool {
+        let cells = self.node(host).map(|node| node.gossip().replica().slice_of([key], usize::MAX).0.cells);
+        cells.into_iter().flatten().any(|(_, parts)| !parts.is_empty())
+    }
+
     /// Reports the state and beliefs of every node.
     fn show_all(&mut self) {
         let running = self.running();
@@ -198,10 +230,13 @@ impl World {
             for key in &keys {
                 let read = self.node(*host).and_then(|node| node.gossip().replica().get(key));
                 self.observe(Fact::Shown { host: *host, key: key.clone(), read });
+                if key.namespace() == ttl::NAMESPACE && self.stores(*host, key) {
+                    self.observe(Fact::Kept { host: *host, key: key.clone() });
+                }
             }
             let local = self.moment_of(*host);
             for about in self.hosts().filter(|about| about != host) {
-                if self.refuses(*host, about) {
+                if self.knows_removal(*host, about) {
                     self.observe(Fact::Evicted { host: *host, about });
                 }
                 let id = self.id_of(about);

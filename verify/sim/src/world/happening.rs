@@ -25,6 +25,8 @@ pub(crate) enum Happening {
     Look,
     /// Starts a process and gives it a seed address.
     Join(Host),
+    /// A process has read its keys.
+    Recover(Host, Life),
     /// A node's deadline is due.
     Tick(Host, Life),
     /// Passes the wall-clock time to a node.
@@ -88,8 +90,9 @@ impl Happening {
             Happening::MembersStored { .. } => 40,
             Happening::Gone(..) => 17,
             Happening::Fails(..) => 18,
-            Happening::Outdated(..) => 40,
+            Happening::Outdated(..) => 41,
             Happening::Evict(_) => 19,
+            Happening::Recover(..) => 20,
         }
     }
 }

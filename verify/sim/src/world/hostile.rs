@@ -5,6 +5,7 @@
 
 use super::World;
 use super::machine::{FOUNDER, Machine, keypair, overlay};
+use crate::checkers::ttl;
 use crate::observation::{Fact, Host, Lost, Request};
 use crate::plan::{Hostile as Plan, HostileRole, Trick};
 use crate::sabotage::Saboteur;
@@ -247,6 +248,10 @@ impl World {
         for entry in entries(rows) {
             if !self.plan.hostile.is_empty() {
                 self.judge(host, entry);
+            }
+            let is_own = entry.dot.replica.node == self.id_of(host) && !self.archive.contains_key(&entry.dot);
+            if is_own && entry.only_removes() && entry.key.namespace() == ttl::NAMESPACE {
+                self.observe(Fact::Expired { host, key: entry.key.clone() });
             }
             self.archive.entry(entry.dot).or_insert_with(|| entry.clone());
         }

@@ -2,12 +2,15 @@
 
 use super::disk::Disk;
 use super::happening::{ConnectionId, Happening, Life};
+use super::members::Leaving;
 use crate::observation::{Host, Request, Stop};
+use crate::plan::{Plan, WaitFor};
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::{Dot, Row};
 use chinwag_dht::{Change, Id};
+use chinwag_gossip::Gossip;
 use chinwag_node::Node;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The state of a host's process.
@@ -17,7 +20,7 @@ pub(crate) enum Run {
     Never,
     /// Running.
     Runs,
-    /// Suspended; arriving frames are queued.
+    /// Suspended since this reading of its monotonic clock; arriving frames are queued.
     Paused(Moment),
     /// Ended.
     Off(Stop),
@@ -36,12 +39,13 @@ pub(crate) struct Link {
 /// A client's open request, by its number at the node.
 #[derive(Debug, Clone)]
 pub(crate) enum Open {
-    Write(Request),
+    Write(Request, WaitFor),
     Await {
         request: Request,
         token: Vec<Dot>,
     },
     Put(Request),
+    Leave(Leaving),
     Read(chinwag_base::Key),
     /// A reach call, with the number of running hosts.
     Reach {
@@ -58,13 +62,21 @@ pub(crate) struct Machine {
     pub(crate) address: Address,
     pub(crate) run: Run,
     pub(crate) node: Option<Box<Node>>,
+    /// Between the two steps of a start: returns the replicated state.
+    pub(crate) reading: Option<Box<dyn FnOnce() -> Gossip>>,
     pub(crate) life: Life,
+    /// The hosts that its current process has shown as members.
+    pub(crate) shown: BTreeSet<Host>,
+    /// Set once its node has left. The end of the process then erases the key and the disk.
+    pub(crate) left: Option<Leaving>,
     /// When its current process started, unless it is the first one.
     pub(crate) restarted: Option<Moment>,
     pub(crate) disk: Disk,
     /// Offset of its wall clock from the true time.
     pub(crate) ahead_ms: i64,
-    /// Reading of its monotonic clock at the start of the run, so that moments of two hosts aren't comparable.
+    /// Skipped time so far.
+    skipped: Duration,
+    /// Offset of its monotonic clock from the simulator's, so that moments of two hosts aren't comparable.
     pub(crate) booted: Duration,
     /// When its next deadline check is due.
     pub(crate) tick_at: Option<Moment>,
@@ -100,24 +112,50 @@ pub(crate) fn overlay() -> OverlayId {
     OverlayId::of_root(&root().id())
 }
 
+/// The wall-clock time at which a run begins: some time in 2026.
+const BEGIN_MS: u64 = 1_790_000_000_000;
+
+/// The grant with which a host joins.
+fn first_grant(plan: &Plan, host: Host) -> Grant {
+    let is_reader = plan.laptops.readers.contains(&host);
+    let role = if is_reader { Role::Reader } else { super::hostile::role(plan, host) };
+    match plan.laptops.guests.iter().find(|guest| guest.host == host) {
+        Some(guest) => grant_by_founder(host, role, Some(WallTime::from_unix_ms(BEGIN_MS + guest.until_ms))),
+        None if host == FOUNDER => Grant::by_root(&root(), keypair(host).id(), role),
+        None => grant_by_founder(host, role, None),
+    }
+}
+
+pub(crate) fn grant_by_founder(host: Host, role: Role, until: Option<WallTime>) -> Grant {
+    let own = Grant::by_root(&root(), keypair(FOUNDER).id(), Role::Admin);
+    let grant = Grant::by_admin(&keypair(FOUNDER), &own, keypair(host).id(), role, until);
+    grant.expect("a grant, because the founder is an admin")
+}
+
 impl Machine {
-    pub(crate) fn new(host: Host, role: Role, booted: Duration) -> Self {
+    pub(crate) fn new(host: Host, plan: &Plan, booted: Duration) -> Self {
         let keypair = keypair(host);
-        let grant = Grant::by_root(&root(), keypair.id(), role);
+        let grant = first_grant(plan, host);
+        let newcomer = plan.laptops.newcomers.iter().find(|newcomer| newcomer.host == host);
+        let named = newcomer.and_then(|newcomer| newcomer.name_of).unwrap_or(host);
         let octets = (host.0 + 1).to_be_bytes();
         let ip = core::net::Ipv4Addr::new(10, octets[1], octets[2], octets[3]);
         Machine {
             id: keypair.id(),
             keypair,
             grant,
-            name: host.to_string().parse().expect("a name, because it is a letter and a number"),
+            name: named.to_string().parse().expect("a name, because it is a letter and a number"),
             address: Address::new(chinwag_base::address::Transport::Tcp, (ip, 7171).into()),
             run: Run::Never,
             node: None,
+            reading: None,
             life: 0,
+            shown: BTreeSet::new(),
+            left: None,
             restarted: None,
             disk: Disk::default(),
             ahead_ms: 0,
+            skipped: Duration::ZERO,
             booted,
             tick_at: None,
             inbox: Vec::new(),
@@ -134,6 +172,17 @@ impl Machine {
         self.run == Run::Runs
     }
 
+    /// Whether its process runs and has read its keys.
+    pub(crate) fn serves(&self) -> bool {
+        self.runs() && self.reading.is_none()
+    }
+
+    /// Advances both clocks.
+    pub(crate) fn skip(&mut self, time: Duration) {
+        self.booted += time;
+        self.skipped += time;
+    }
+
     /// Whether a process exists, running or paused.
     pub(crate) fn is_up(&self) -> bool {
         matches!(self.run, Run::Runs | Run::Paused(_))
@@ -146,8 +195,8 @@ impl Machine {
 
     /// The reading of its wall clock.
     pub(crate) fn wall(&self, now: Moment) -> WallTime {
-        /// Some time in 2026.
-        const BEGIN_MS: i64 = 1_790_000_000_000;
-        WallTime::from_unix_ms((BEGIN_MS + now.as_millis() as i64 + self.ahead_ms).max(0) as u64)
+        WallTime::from_unix_ms(
+            (BEGIN_MS + (now + self.skipped).as_millis()).saturating_add_signed(self.ahead_ms),
+        )
     }
 }

@@ -8,14 +8,16 @@
 mod clients;
 mod disk;
 mod events;
-mod eviction;
 mod faults;
 mod finish;
 mod happening;
 mod hostile;
 mod links;
 pub(crate) mod machine;
+mod members;
 mod network;
+mod time;
+mod truth;
 
 pub use network::Traffic;
 
@@ -65,6 +67,10 @@ pub struct World {
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
     /// Writes that a hostile member has removed before they were made.
     pub(crate) doomed: BTreeSet<Dot>,
+    /// Hosts whose eviction is signed, or that have begun to leave.
+    removed: BTreeSet<Host>,
+    /// Number of disks that were damaged or given up.
+    disks_lost: u64,
     /// The values that the latest commit of each host saves.
     saved: BTreeMap<Host, Vec<Lost>>,
     /// The request behind each acknowledged write.
@@ -100,13 +106,7 @@ impl World {
     pub fn new(plan: Plan) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
         let machines: Vec<Machine> = (0..plan.hosts)
-            .map(|n| {
-                Machine::new(
-                    Host(n),
-                    hostile::role(&plan, Host(n)),
-                    Duration::from_millis(rng.random_range(0..1_000_000)),
-                )
-            })
+            .map(|n| Machine::new(Host(n), &plan, Duration::from_millis(rng.random_range(0..1_000_000))))
             .collect();
         let index = machines.iter().enumerate().map(|(n, m)| (m.id, Host(n as u32))).collect();
         let mut world = World {
@@ -122,6 +122,8 @@ impl World {
             traffic: Traffic::default(),
             archive: BTreeMap::new(),
             doomed: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            disks_lost: 0,
             saved: BTreeMap::new(),
             written: BTreeMap::new(),
             keys: BTreeSet::new(),
@@ -143,7 +145,9 @@ impl World {
         for n in 0..world.plan.hosts {
             // The first host starts at once, the others within a second.
             let at = if n == 0 { 0 } else { world.rng.random_range(1_000..1_000_000) };
-            world.queue.put(Moment::from_nanos(at * 1_000), Happening::Join(Host(n)));
+            if !world.plan.laptops.is_newcomer(Host(n)) {
+                world.queue.put(Moment::from_nanos(at * 1_000), Happening::Join(Host(n)));
+            }
         }
         for (number, step) in world.plan.steps.iter().enumerate() {
             world.queue.put(Moment::from_millis(step.at_ms), Happening::Step(number));
@@ -233,6 +237,11 @@ impl World {
         self.machines.get(host.index())?.node.as_deref()
     }
 
+    /// The node of a host, if its process runs, isn't paused, and has read its keys.
+    pub(crate) fn serving(&self, host: Host) -> Option<&Node> {
+        self.node(host).filter(|_| self.machines[host.index()].serves())
+    }
+
     /// The reading of a host's monotonic clock.
     pub fn moment_of(&self, host: Host) -> Moment {
         self.machines[host.index()].moment(self.now)
@@ -308,6 +317,7 @@ impl World {
             Happening::Heal => self.heal(),
             Happening::Look => self.look(),
             Happening::Join(host) => self.start(host, None),
+            Happening::Recover(host, life) => self.recover(host, life),
             Happening::Tick(host, life) => self.tick(host, life),
             Happening::Wall(host, life) => self.tell_wall(host, life),
             Happening::Frame { connection, to, lane, bytes } => self.frame(connection, to, lane, bytes),
@@ -348,8 +358,9 @@ impl World {
                 if self.is_alive(host, life) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
-                        // It was leaving when everything was mended; writes that only it held are lost.
-                        self.give_up(host);
+                        // It was being shut down when everything was mended.
+                        self.restart_or_give_up(host);
+                        self.administer();
                     }
                 }
             }
@@ -401,6 +412,7 @@ impl World {
             let wall = self.machines[host.index()].wall(self.now);
             self.give(host, Input::Wall(wall));
             self.measure(host);
+            self.compare_with_peers(host);
         }
     }
 
@@ -475,9 +487,29 @@ impl World {
     /// Passes an input to a node, and executes all resulting outputs.
     pub(crate) fn give(&mut self, host: Host, input: impl Into<Input>) {
         self.again.push_back((host, input.into()));
-        if self.giving {
+        if !self.giving {
+            self.give_all();
+        }
+    }
+
+    /// The second step of a start: the process has read its keys.
+    fn recover(&mut self, host: Host, life: Life) {
+        if !self.is_alive(host, life) {
             return;
         }
+        let machine = &mut self.machines[host.index()];
+        if !machine.runs() {
+            return machine.inbox.push(Happening::Recover(host, life));
+        }
+        let Some(read) = machine.reading.take() else { return };
+        let wall = machine.wall(self.now);
+        self.count("starts_in_two_steps");
+        self.giving = true;
+        self.drive(host, |node, now| node.recover(now, wall, read()));
+        self.give_all();
+    }
+
+    fn give_all(&mut self) {
         self.giving = true;
         while let Some((host, input)) = self.again.pop_front() {
             self.give_one(host, input);
@@ -506,10 +538,15 @@ impl World {
         {
             self.trace(Line::Input, &text);
         }
+        self.drive(host, |node, now| node.handle(now, input));
+    }
+
+    /// Calls a node, and executes its outputs.
+    fn drive(&mut self, host: Host, call: impl FnOnce(&mut Node, Moment)) {
         let machine = &mut self.machines[host.index()];
         let local = machine.moment(self.now);
         let Some(mut node) = machine.node.take() else { return };
-        node.handle(local, input);
+        call(&mut node, local);
         let life = machine.life;
         self.drain(host, life, &mut node);
         let machine = &mut self.machines[host.index()];
@@ -581,13 +618,15 @@ impl World {
                 self.queue.put(at, Happening::Loaded { host, life, load, id });
             }
             Output::Store { serial, members } => {
+                let stored = members.members.iter().filter_map(|member| self.index.get(&member.record.id()));
+                self.machines[host.index()].disk.acquainted.extend(stored);
                 self.machines[host.index()].disk.members = members;
                 let at = self.now + self.fsync(host);
                 self.queue.put(at, Happening::MembersStored { host, life, serial });
             }
             Output::Enrol(_) => self.follow_roll(host, node.membership().roll()),
             Output::Reply { request, reply } => self.answered(host, request, reply, node),
-            Output::Event(event) => self.event(host, event),
+            Output::Event(event) => self.event(host, event, node),
             Output::Departed => {
                 // Queued frames are still sent.
                 let at = self.now + Duration::from_millis(100);

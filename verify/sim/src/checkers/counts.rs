@@ -1,0 +1,94 @@
+//! Counts are true of all members, whether they run or not.
+//!
+//! - A wait for all members is met only if every member's disk has stored the write, and a wait for a majority only if
+//!   more than half of them have.
+//! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
+//!
+//! The members are those that the node has ever shown, and those that its inviter showed when it joined. A member no
+//! longer counts once its removal is signed, or its time as a guest may be over. A hostile member's word counts as its disk.
+
+use super::Checker;
+use super::reads::names;
+use crate::observation::{Fact, Observation, Request};
+use crate::plan::WaitFor;
+
+/// Compares met waits and reports of convergence with the members' disks.
+#[derive(Debug, Default)]
+pub struct Counts {
+    waits: u64,
+    convergences: u64,
+}
+
+impl Checker for Counts {
+    fn name(&self) -> &'static str {
+        "counts"
+    }
+
+    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+        match &observation.fact {
+            Fact::WaitMet { request: Request(number), wait, holders, members, lacking } => {
+                self.waits += 1;
+                let is_true = match wait {
+                    WaitFor::Local | WaitFor::Online => true,
+                    WaitFor::Majority => 2 * holders > *members,
+                    WaitFor::All => lacking.is_empty(),
+                };
+                if !is_true {
+                    let lacking = names(lacking);
+                    wrong.push(format!(
+                        "request {number} has met its wait ({wait:?}), but of {members} members {lacking} never stored it"
+                    ));
+                }
+            }
+            Fact::Converged { host, lacking } => {
+                self.convergences += 1;
+                if !lacking.is_empty() {
+                    wrong.push(format!(
+                        "{host} reports convergence, but {} never had its state",
+                        names(lacking)
+                    ));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+        vec![("waits compared with all members", self.waits), ("reports of convergence", self.convergences)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::*;
+    use super::*;
+    use crate::observation::Host;
+
+    fn is_wrong(fact: Fact) -> bool {
+        !judge_untimed(&mut Counts::default(), [fact]).is_empty()
+    }
+
+    fn met(wait: WaitFor, holders: u32, members: u32) -> Fact {
+        let lacking = (holders..members).map(Host).collect();
+        Fact::WaitMet {
+            request: Request(1),
+            wait,
+            holders: holders as usize,
+            members: members as usize,
+            lacking,
+        }
+    }
+
+    #[test]
+    fn a_wait_counts_members_that_are_off() {
+        assert!(!is_wrong(met(WaitFor::All, 3, 3)) && is_wrong(met(WaitFor::All, 2, 3)));
+        assert!(!is_wrong(met(WaitFor::Majority, 2, 3)) && is_wrong(met(WaitFor::Majority, 2, 4)));
+        assert!(!is_wrong(met(WaitFor::Online, 1, 3)));
+    }
+
+    #[test]
+    fn convergence_needs_every_member() {
+        assert!(!is_wrong(Fact::Converged { host: Host(0), lacking: Vec::new() }));
+        assert!(is_wrong(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
+    }
+}

@@ -1,0 +1,89 @@
+//! A difference to a connected peer that makes no progress is reported, whatever its cause.
+
+use super::Checker;
+use crate::observation::{Fact, Host, Observation};
+use chinwag_base::{Digest, Moment};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A node reports after a minute. It learns of the difference and of its own deadline a few rounds later.
+const REPORTED_WITHIN: Duration = Duration::from_secs(70);
+/// A difference is observed once a second. After a longer gap it counts as a new one.
+const GAP_MAX: Duration = Duration::from_millis(1_500);
+
+/// Follows the differences between connected hosts.
+#[derive(Debug, Default)]
+pub struct LastingDifference {
+    /// By observer and peer.
+    differences: BTreeMap<(Host, Host), Difference>,
+    /// The pairs that the observer's process has reported.
+    reported: BTreeSet<(Host, Host)>,
+    judged: u64,
+}
+
+#[derive(Debug)]
+struct Difference {
+    states: Digest,
+    since: Moment,
+    seen: Moment,
+}
+
+impl Checker for LastingDifference {
+    fn name(&self) -> &'static str {
+        "lasting-difference"
+    }
+
+    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+        let now = observation.at;
+        match observation.fact {
+            Fact::Started { host } => self.reported.retain(|(observer, _)| *observer != host),
+            Fact::Skipped { .. } => self.differences.clear(),
+            Fact::DifferenceReported { host, peer } => _ = self.reported.insert((host, peer)),
+            Fact::Differs { host, peer, states } => {
+                let new = || Difference { states, since: now, seen: now };
+                let difference = self.differences.entry((host, peer)).or_insert_with(new);
+                if difference.states != states || now.since(difference.seen) > GAP_MAX {
+                    *difference = new();
+                }
+                let due = difference.since + REPORTED_WITHIN;
+                if std::mem::replace(&mut difference.seen, now) < due && due <= now {
+                    self.judged += 1;
+                    if !self.reported.contains(&(host, peer)) {
+                        wrong.push(format!(
+                            "{host} has differed from {peer} for {REPORTED_WITHIN:?} without a report"
+                        ));
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+        vec![("lasting differences", self.judged)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::*;
+    use super::*;
+
+    const HOSTS: (Host, Host) = (Host(0), Host(1));
+
+    /// A difference for 100 s, with `states` at each second, and `other` in the middle.
+    fn violations(states: fn(u64) -> u8, other: Fact) -> usize {
+        let (host, peer) = HOSTS;
+        let differs = |s| (s * 1_000, Fact::Differs { host, peer, states: Digest::of("", &[states(s)]) });
+        let history = (0..50).map(differs).chain([(50_000, other)]).chain((50..100).map(differs));
+        judge(&mut LastingDifference::default(), history).len()
+    }
+
+    #[test]
+    fn a_difference_without_progress_needs_a_report() {
+        let (host, peer) = HOSTS;
+        assert_eq!(violations(|_| 0, Fact::Healed), 1);
+        assert_eq!(violations(|_| 0, Fact::DifferenceReported { host, peer }), 0);
+        assert_eq!(violations(|second| (second / 60) as u8, Fact::Healed), 0, "it has made progress");
+    }
+}

@@ -1,0 +1,196 @@
+//! Draws the life of laptops into a plan: shutdowns, absence, wrong clocks, backups, and changes of the membership.
+
+use super::{BEGIN_MS, Fate, NOT_EMPTY};
+use crate::observation::{Damage, Host};
+use crate::plan::{Action, Guest, Newcomer, Plan, WaitFor, Wish};
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// Larger overlays cost too much, and show nothing more.
+const HOSTS_MAX: u32 = 12;
+/// Records that are put once and deleted have numbers from here on.
+const FIRST_DELETED_RECORD: u32 = 100;
+/// Long enough for a difference to be reported.
+const STANDSTILL_MS: u64 = 75_000;
+
+/// Adds some kinds of events to half of the plans, or as `wanted`. Uses a random stream of its own, so that other draws
+/// stay the same.
+pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
+    let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
+    rng.set_stream(4);
+    let is_drawn = rng.random_bool(0.5) && (2..=HOSTS_MAX).contains(&plan.hosts);
+    if !wanted.unwrap_or(is_drawn) {
+        return;
+    }
+    let mut fate = Fate { rng: &mut rng, plan, begin_ms: BEGIN_MS };
+    // Newcomers are drawn first, so that they take part in the rest.
+    let kinds: [(f64, fn(&mut Fate<'_>)); 11] = [
+        (0.3, |fate| fate.newcomer(None)),
+        (0.3, |fate| fate.rejoin()),
+        (0.6, |fate| fate.shutdown()),
+        (0.3, |fate| fate.sleep()),
+        (0.5, |fate| fate.ttls()),
+        (0.3, |fate| fate.backup()),
+        (0.5, |fate| fate.deleted_records()),
+        (0.3, |fate| fate.promotion()),
+        (0.3, |fate| fate.guest()),
+        (0.5, |fate| fate.slow_starts()),
+        (0.05, |fate| fate.standstill()),
+    ];
+    for (probability, draw) in kinds {
+        if fate.rng.random_bool(probability) {
+            draw(&mut fate);
+        }
+    }
+}
+
+impl Fate<'_> {
+    /// Most hosts are shut down, sometimes for weeks, and return one by one.
+    fn shutdown(&mut self) {
+        let mut hosts = self.laptops();
+        let left_running = self.rng.random_range(0..=hosts.len() / 3);
+        hosts.truncate(hosts.len() - left_running);
+        let at = self.any_time();
+        let all_off = at + self.rng.random_range(500..5_000);
+        if self.rng.random_bool(0.6) {
+            self.absence(all_off);
+        }
+        for host in hosts {
+            let (off, on) = (self.rng.random_range(at..all_off), self.rng.random_range(500..15_000));
+            self.push(off, Action::Stop { host });
+            self.push(all_off + on, Action::Start { host, damage: None });
+        }
+    }
+
+    fn sleep(&mut self) {
+        let at = self.any_time();
+        self.absence(at);
+    }
+
+    fn absence(&mut self, at: u64) {
+        let ms = *[HOUR_MS, 4 * DAY_MS, 35 * DAY_MS, 60 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
+        self.push(at, Action::Skip { ms });
+    }
+
+    /// Values with a ttl, and wall clocks that are wrong for a while.
+    fn ttls(&mut self) {
+        for _ in 0..self.rng.random_range(3..15) {
+            let ttl_ms = *[1_000, 4_000, 15_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
+            let (at, host) = (self.any_time(), self.laptop());
+            self.push(at, Action::Write { host, ops: vec![Wish::Ttl(ttl_ms)], wait: WaitFor::Local });
+        }
+        for _ in 0..self.rng.random_range(0..4) {
+            let by_ms = *[10_000, 2 * HOUR_MS, 40 * DAY_MS, 400 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
+            let by_ms = if self.rng.random_bool(0.5) { by_ms as i64 } else { -(by_ms as i64) };
+            let (at, host) = (self.any_time(), self.laptop());
+            let set_right = (at + self.rng.random_range(500..20_000)).min(self.plan.heal_ms - 1);
+            self.push(at, Action::Clock { host, by_ms });
+            self.push(set_right, Action::Clock { host, by_ms: -by_ms });
+        }
+    }
+
+    /// A home is restored from an earlier backup.
+    fn backup(&mut self) {
+        let (host, at) = (self.laptop(), self.any_time());
+        let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
+        self.push(earlier, Action::Snapshot { host });
+        self.push(at, Action::Stop { host });
+        self.push(at + off, Action::Start { host, damage: Some(Damage::RolledBack) });
+    }
+
+    fn deleted_records(&mut self) {
+        for record in FIRST_DELETED_RECORD..FIRST_DELETED_RECORD + 6 {
+            let (one, other) = (self.any_time(), self.any_time());
+            let (put_at, host) = (self.begin_ms + (one.min(other) - self.begin_ms) / 2, self.laptop());
+            self.push(put_at, Action::Put { host, record });
+            let host = self.laptop();
+            self.push(one.max(other), Action::DeleteRecord { host, record });
+        }
+    }
+
+    /// A reader becomes a member, for good or for a while.
+    fn promotion(&mut self) {
+        let has_admin = !self.plan.gone.contains(&Host(0));
+        let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
+        self.plan.laptops.readers.push(host);
+        let at = self.any_time();
+        let for_ms = self.rng.random_bool(0.5).then(|| self.rng.random_range(2_000..20_000));
+        self.push(at, Action::Grant { host, for_ms });
+    }
+
+    /// A guest's time ends during the run, or in an absence. It may be prolonged before or after that.
+    fn guest(&mut self) {
+        let Some(host) = self.ordinary_member() else { return };
+        let until_ms = if self.rng.random_bool(0.7) { self.any_time() } else { 2 * DAY_MS };
+        self.plan.laptops.guests.push(Guest { host, until_ms });
+        if self.rng.random_bool(0.5) {
+            let at = self.any_time();
+            self.push(at, Action::Grant { host, for_ms: None });
+        }
+    }
+
+    /// A member leaves or is evicted, and its machine joins again with a new key.
+    fn rejoin(&mut self) {
+        let Some(host) = self.ordinary_member() else { return };
+        let at = self.any_time();
+        let removal = match self.rng.random_range(0..4) {
+            0 => Action::Evict { host },
+            how => Action::Leave { host, force: how == 1 },
+        };
+        self.push(at, removal);
+        self.newcomer(Some((host, at)));
+    }
+
+    /// A further host joins at some time, or after the removal of the member whose name it takes.
+    fn newcomer(&mut self, after: Option<(Host, u64)>) {
+        let host = Host(self.plan.hosts);
+        self.plan.hosts += 1;
+        self.plan.laptops.newcomers.push(Newcomer { host, name_of: after.map(|(former, _)| former) });
+        let at = after.map_or(self.any_time(), |(_, at)| at + 3_000);
+        self.push(at, Action::Start { host, damage: None });
+        // Its first write comes before it has met all members.
+        for after_ms in [1, 200, 1_000, 3_000, 8_000] {
+            let wait = *[WaitFor::Majority, WaitFor::Online, WaitFor::All].choose(self.rng).expect(NOT_EMPTY);
+            self.push(at + after_ms, Action::Write { host, ops: vec![Wish::Add(0)], wait });
+        }
+    }
+
+    fn slow_starts(&mut self) {
+        self.plan.laptops.read_ms = *[20, 500, 4_000].choose(self.rng).expect(NOT_EMPTY);
+    }
+
+    /// A disk stays full after the last write, so that a difference lasts.
+    fn standstill(&mut self) {
+        let (at, host) = (self.any_time(), self.laptop());
+        self.push(at, Action::FullDisk { host });
+        self.plan.heal_ms += STANDSTILL_MS;
+    }
+
+    /// The correct hosts that aren't gone for good, in random order.
+    fn laptops(&mut self) -> Vec<Host> {
+        let plan = &*self.plan;
+        let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.gone.contains(host);
+        let mut hosts: Vec<Host> = (0..plan.hosts).map(Host).filter(is_laptop).collect();
+        hosts.shuffle(self.rng);
+        hosts
+    }
+
+    fn laptop(&mut self) -> Host {
+        self.laptops().pop().unwrap_or(Host(0))
+    }
+
+    /// A host other than the founder that has been a plain member from the start.
+    fn ordinary_member(&mut self) -> Option<Host> {
+        let hosts = self.laptops();
+        let laptops = &self.plan.laptops;
+        hosts.into_iter().find(|host| {
+            host.0 > 0
+                && !laptops.readers.contains(host)
+                && !laptops.is_newcomer(*host)
+                && !laptops.is_guest(*host)
+        })
+    }
+}

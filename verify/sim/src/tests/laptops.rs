@@ -1,0 +1,208 @@
+//! The life of laptops: a year of absence, and a mutant for each rule that only such runs can break.
+
+use super::mutants::{calm, killed_by};
+use crate::observation::{Answer, Fact, Host};
+use crate::plan::{Action, Plan, Step, WaitFor, Wish};
+use crate::run::{Outcome, watch};
+use crate::sabotage::Saboteur;
+use crate::world::World;
+use chinwag_base::limits::TTL_MS_MAX;
+use chinwag_base::{Generation, Moment};
+use chinwag_crdt::{Op, Term};
+use chinwag_gossip::{Event as Gossip, Wait};
+use chinwag_node::{Config, Event, Input, Output, Recovered};
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+const ADA: Host = Host(0);
+const BOB: Host = Host(1);
+const CLEO: Host = Host(2);
+
+/// Three hosts on a good network, with these steps. Everything is mended five seconds after the last one.
+fn three(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
+    let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
+    steps.sort_by_key(|step| step.at_ms);
+    let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 5_000;
+    Plan { hosts: 3, heal_ms, steps, ..calm(1, 0.0) }
+}
+
+fn write(host: Host, wish: Wish, wait: WaitFor) -> Action {
+    Action::Write { host, ops: vec![wish], wait }
+}
+
+/// Bob and Cleo are shut down. Ada writes, deletes a record that all three had, and is woken up once a week for a year.
+fn a_year_alone() -> Vec<(u64, Action)> {
+    let mut steps = vec![
+        (5_000, write(BOB, Wish::Set(0), WaitFor::All)),
+        (5_000, Action::Put { host: BOB, record: 0 }),
+        (7_000, Action::Stop { host: BOB }),
+        (7_000, Action::Stop { host: CLEO }),
+        (9_000, write(ADA, Wish::Add(0), WaitFor::Majority)),
+        (9_000, write(ADA, Wish::Delete(0), WaitFor::All)),
+        (9_000, Action::DeleteRecord { host: ADA, record: 0 }),
+    ];
+    steps.extend((0..53).map(|week| (10_000 + week * 2_000, Action::Skip { ms: 7 * DAY_MS })));
+    steps
+}
+
+const YEAR_IS_OVER_MS: u64 = 120_000;
+
+/// Runs a plan that must pass. Returns the facts from a moment on, and Ada's number of members at the end of the year and
+/// at the end of the run.
+fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
+    let (mut facts, mut members) = (Vec::new(), [0; 2]);
+    let outcome = watch(World::new(plan), &mut |world, seen| {
+        let late = seen.iter().filter(|seen| seen.at >= Moment::from_millis(from_ms));
+        facts.extend(late.map(|seen| seen.fact.clone()));
+        let is_over = world.now() >= Moment::from_millis(YEAR_IS_OVER_MS);
+        if let Some(node) = world.node(ADA) {
+            members[usize::from(is_over)] = node.membership().members(world.moment_of(ADA)).count();
+        }
+    });
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    (outcome, facts, members)
+}
+
+fn met_waits(facts: &[Fact]) -> Vec<bool> {
+    let met = |fact: &Fact| match fact {
+        Fact::Answered { answer: Answer::Written { met, .. }, .. } => Some(*met),
+        _ => None,
+    };
+    facts.iter().filter_map(met).collect()
+}
+
+#[test]
+fn two_of_three_return_after_a_year_and_converge() {
+    let mut steps = a_year_alone();
+    steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Start { host, damage: None })));
+    steps.push((YEAR_IS_OVER_MS + 5_000, write(CLEO, Wish::Add(0), WaitFor::All)));
+    let (outcome, facts, members) = play(three(steps), 8_000);
+    assert_eq!(members, [3, 3]);
+    assert_eq!(met_waits(&facts), [false, false, true]);
+    assert!(outcome.checked["deleted records compared"] > 0);
+    assert!(!outcome.exercised.contains_key("sessions"), "the log was kept for them");
+    for host in [ADA, BOB, CLEO] {
+        assert!(facts.contains(&Fact::Converged { host, lacking: Vec::new() }), "{host}");
+    }
+}
+
+#[test]
+fn two_of_three_are_evicted_after_a_year() {
+    let mut steps = a_year_alone();
+    steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Evict { host })));
+    steps.push((YEAR_IS_OVER_MS + 1_000, Action::Start { host: BOB, damage: None }));
+    steps.push((YEAR_IS_OVER_MS + 5_000, write(ADA, Wish::Add(0), WaitFor::All)));
+    let (outcome, facts, members) = play(three(steps), 8_000);
+    assert_eq!(members, [3, 1]);
+    assert_eq!(met_waits(&facts), [false, false, true]);
+    assert!(outcome.exercised["evicted_refused"] > 0, "Bob is refused");
+}
+
+/// Counts only the members that are online.
+struct WaitsForOnline;
+
+impl Saboteur for WaitsForOnline {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Gossip(chinwag_gossip::Input::Write { wait, .. }) = &mut input {
+            *wait = Wait::Online;
+        }
+        Some(input)
+    }
+}
+
+/// Ada writes while Bob and Cleo are shut down.
+fn alone(wait: WaitFor) -> [Plan; 1] {
+    let stops = [BOB, CLEO].map(|host| (6_000, Action::Stop { host }));
+    [three(stops.into_iter().chain([(8_000, write(ADA, Wish::Add(0), wait))]))]
+}
+
+#[test]
+fn a_wait_that_ignores_stopped_members_is_detected() {
+    killed_by("counts", &alone(WaitFor::Majority), || WaitsForOnline);
+    killed_by("counts", &alone(WaitFor::All), || WaitsForOnline);
+}
+
+/// Reports convergence when the online members agree.
+struct ConvergesOnline;
+
+impl Saboteur for ConvergesOnline {
+    fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
+        let Output::Event(Event::Gossip(Gossip::Partial { digest, members, .. })) = output else {
+            return vec![output];
+        };
+        vec![Output::Event(Event::Gossip(Gossip::Converged { digest, members, after: Default::default() }))]
+    }
+}
+
+#[test]
+fn convergence_without_the_stopped_members_is_detected() {
+    killed_by("counts", &alone(WaitFor::Local), || ConvergesOnline);
+}
+
+/// Replaces every ttl with this many milliseconds.
+struct OtherTtl(u64);
+
+impl Saboteur for OtherTtl {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input
+            && let [Op::Lend { term, .. }] = &mut ops[..]
+        {
+            *term = Term::Ms(self.0);
+        }
+        Some(input)
+    }
+}
+
+#[test]
+fn an_early_or_missing_expiry_is_detected() {
+    let by_ms = 400 * DAY_MS as i64;
+    let plans = [three([
+        (5_000, write(BOB, Wish::Ttl(20_000), WaitFor::Local)),
+        (7_000, Action::Clock { host: BOB, by_ms }),
+        (17_000, Action::Clock { host: BOB, by_ms: -by_ms }),
+    ])];
+    // As if the wall clock decided.
+    killed_by("ttl", &plans, || OtherTtl(2_000));
+    killed_by("ttl", &plans, || OtherTtl(TTL_MS_MAX));
+}
+
+/// Drops its tombstones at a restart.
+struct DropsTombstones;
+
+impl Saboteur for DropsTombstones {
+    fn start(&mut self, _: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
+        recovered.records.retain(|held| !held.is_tombstone());
+    }
+}
+
+#[test]
+fn a_deleted_record_that_returns_is_detected() {
+    let plan = three([
+        (5_000, Action::Put { host: ADA, record: 0 }),
+        (6_000, Action::Stop { host: CLEO }),
+        (8_000, Action::DeleteRecord { host: ADA, record: 0 }),
+        (9_000, Action::Stop { host: ADA }),
+        (9_000, Action::Stop { host: BOB }),
+        (10_000, Action::Skip { ms: 60 * DAY_MS }),
+    ]);
+    killed_by("records", &[plan], || DropsTombstones);
+}
+
+/// Never reports a difference.
+struct HidesDifferences;
+
+impl Saboteur for HidesDifferences {
+    fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
+        let is_report = matches!(output, Output::Event(Event::Gossip(Gossip::Stuck { .. })));
+        if is_report { Vec::new() } else { vec![output] }
+    }
+}
+
+#[test]
+fn an_unreported_difference_is_detected() {
+    let plan = three([
+        (5_000, Action::FullDisk { host: CLEO }),
+        (6_000, write(ADA, Wish::Add(0), WaitFor::Local)),
+        (80_000, Action::GoodDisk { host: CLEO }),
+    ]);
+    killed_by("lasting-difference", &[plan], || HidesDifferences);
+}

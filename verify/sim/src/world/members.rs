@@ -1,0 +1,154 @@
+//! Changes of the membership: joins, grants, evictions and leaves.
+//!
+//! The founder signs grants and evictions. Each host refuses removed nodes by its node's roll, as the daemon's admission does.
+
+use super::World;
+use super::machine::{FOUNDER, Open, grant_by_founder};
+use crate::observation::{Damage, Fact, Host};
+use chinwag_base::{Eviction, Notice, RequestId, Role, Roll};
+use chinwag_node::{Input, LeaveError, Left};
+use rand::RngExt;
+use std::sync::Arc;
+
+/// A request to leave.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leaving {
+    is_forced: bool,
+    /// Number of disks that were damaged or given up before it.
+    disks_lost: u64,
+}
+
+impl World {
+    /// The running hosts through which another one can join.
+    pub(super) fn inviters(&self, joiner: Host) -> Vec<Host> {
+        let has_joined =
+            |host: Host| host == FOUNDER || !self.machines[host.index()].disk.members.members.is_empty();
+        let may_invite = |host: &Host| *host != joiner && has_joined(*host) && !self.is_retired(*host);
+        self.running().into_iter().filter(may_invite).collect()
+    }
+
+    /// Gives a node without known members a seed address: the first host, or another one if that doesn't run.
+    pub(super) fn introduce(&mut self, host: Host) {
+        let inviters = self.inviters(host);
+        let Some(first) = inviters.first().copied() else { return };
+        let seed = if first == FOUNDER { first } else { inviters[self.rng.random_range(0..inviters.len())] };
+        // It has to count the members that every host knows, whichever of them sends the list.
+        let lists = || self.hosts().map(|it| (it, &self.machines[it.index()].disk.acquainted));
+        let is_known = |member: &Host| {
+            lists().all(|(other, list)| {
+                other == *member || list.contains(member) || list.is_empty() && other != seed
+            })
+        };
+        self.machines[host.index()].disk.acquainted = self.hosts().filter(is_known).collect();
+        let machine = &self.machines[seed.index()];
+        let (peer, addresses) = (machine.id, vec![machine.address]);
+        self.give(host, chinwag_membership::Input::Seed { peer, addresses });
+    }
+
+    /// Whether a host has to stop for good when everything is mended.
+    pub(super) fn is_retired(&self, host: Host) -> bool {
+        let is_prolonged = self.plan.seed.is_multiple_of(2) && !self.plan.gone.contains(&FOUNDER);
+        self.plan.is_hostile(host)
+            || self.removed.contains(&host)
+            || self.plan.laptops.is_guest(host) && !is_prolonged
+    }
+
+    /// What an admin does once everything is mended: makes guests and readers members, evicts retired hosts, and in every second
+    /// run also those that are gone, and invites hosts that know no member.
+    pub(super) fn administer(&mut self) {
+        for host in self.hosts() {
+            let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);
+            let is_gone = self.plan.gone.contains(&host) && self.plan.seed % 2 == 1;
+            if machine.is_up() {
+                let is_alone = machine.disk.members.members.is_empty();
+                if laptops.is_guest(host) || laptops.readers.contains(&host) {
+                    self.grant(host, None);
+                }
+                if is_alone {
+                    self.introduce(host);
+                }
+            } else if host != FOUNDER && machine.left.is_none() && (is_gone || self.is_retired(host)) {
+                self.evict(host);
+            }
+        }
+    }
+
+    /// A client asks a node to leave.
+    pub(super) fn leave(&mut self, host: Host, force: bool) {
+        if self.serving(host).is_none() || !self.removed.insert(host) {
+            return self.count("clients_without_a_daemon");
+        }
+        let (number, leaving) =
+            (self.next_request(), Leaving { is_forced: force, disks_lost: self.disks_lost });
+        self.machines[host.index()].open.insert(number, Open::Leave(leaving));
+        self.give(host, Input::Leave { request: RequestId(number), force, until: None });
+    }
+
+    pub(super) fn leave_answered(&mut self, host: Host, leaving: Leaving, result: Result<Left, LeaveError>) {
+        match result {
+            Ok(_) => {
+                self.count("leaves");
+                self.machines[host.index()].left = Some(leaving);
+                self.give(host, chinwag_membership::Input::Stop);
+            }
+            // It may still take effect.
+            Err(LeaveError::Unconfirmed) => self.count("leaves_unconfirmed"),
+            Err(_) => {
+                self.count("leaves_refused");
+                self.removed.remove(&host);
+            }
+        }
+    }
+
+    /// Erases the disk of a host that has left. An unforced leave excuses no loss, unless the member that took over may have
+    /// lied, or lost its disk meanwhile.
+    pub(super) fn erase(&mut self, host: Host, leaving: Leaving) {
+        if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
+            return self.give_up(host);
+        }
+        self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
+        self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost: Vec::new() });
+    }
+
+    /// The founder evicts a host, if its own process exists.
+    pub(super) fn evict(&mut self, host: Host) {
+        if self.machines[FOUNDER.index()].is_up() {
+            self.removed.insert(host);
+        }
+        let (admin, gone) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
+        let (node, name, at) = (gone.keypair.id(), gone.name.clone(), admin.wall(self.now));
+        let eviction = Eviction::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
+        let eviction = eviction.expect("an eviction, because the founder is an admin");
+        self.give(FOUNDER, chinwag_membership::Input::Notices(vec![Arc::new(Notice::Eviction(eviction))]));
+    }
+
+    /// The founder gives a host the role of a member, if its own process exists.
+    pub(super) fn grant(&mut self, host: Host, for_ms: Option<u64>) {
+        self.count("grants_signed");
+        let until = for_ms.map(|ms| self.machines[FOUNDER.index()].wall(self.now).plus_ms(ms));
+        let notice = Notice::Grant(grant_by_founder(host, Role::Member, until));
+        self.give(FOUNDER, chinwag_membership::Input::Notices(vec![Arc::new(notice)]));
+    }
+
+    /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
+    pub(super) fn refuses(&self, host: Host, peer: Host) -> bool {
+        let (grant, wall) = (&self.machines[peer.index()].grant, self.machines[host.index()].wall(self.now));
+        self.node(host).is_some_and(|node| node.membership().roll().rights(grant, wall).is_err())
+    }
+
+    /// Whether the roll of the process on `host` has a removal of `peer`.
+    pub(super) fn knows_removal(&self, host: Host, peer: Host) -> bool {
+        let grant = &self.machines[peer.index()].grant;
+        self.node(host).is_some_and(|node| !node.membership().roll().admits(grant))
+    }
+
+    /// Reports the evictions in a host's roll, and closes its connections to these nodes.
+    pub(super) fn follow_roll(&mut self, host: Host, roll: &Roll) {
+        for about in self.hosts() {
+            if !roll.admits(&self.machines[about.index()].grant) {
+                self.observe(Fact::Evicted { host, about });
+                self.close(host, self.id_of(about));
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Long times: weeks pass in one step, while every machine sleeps or is off.
+//!
+//! The simulator's own clock doesn't move, so scheduled events and the checkers' time limits stay as they are. Both clocks
+//! of every machine jump, as they do on a laptop that wakes up.
+
+use super::World;
+use super::machine::{Link, Run};
+use crate::observation::{Fact, Host};
+use chinwag_membership::Lost;
+use rand::RngExt;
+use std::time::Duration;
+
+impl World {
+    /// Lets `time` pass. No connection survives that.
+    pub(crate) fn skip(&mut self, time: Duration) {
+        self.count("absences");
+        self.observe(Fact::Skipped { time });
+        let sleepers = self.running();
+        for host in &sleepers {
+            self.suspend(*host);
+        }
+        for host in self.hosts() {
+            self.machines[host.index()].skip(time);
+            let links: Vec<Link> = self.machines[host.index()].links.values().copied().collect();
+            links.into_iter().for_each(|link| self.on_lost(link.connection, link.end, Lost::TimedOut));
+        }
+        sleepers.into_iter().for_each(|host| self.wake(host));
+    }
+
+    /// Suspends a running process. Its inputs are queued.
+    pub(super) fn suspend(&mut self, host: Host) {
+        let machine = &mut self.machines[host.index()];
+        machine.run = Run::Paused(machine.moment(self.now));
+        machine.tick_at = None;
+    }
+
+    /// Resumes a process: it receives the duration of its stall and the queued frames, in either order, and runs its
+    /// timers after that.
+    pub(super) fn wake(&mut self, host: Host) {
+        let Run::Paused(since) = self.machines[host.index()].run else { return };
+        self.machines[host.index()].run = Run::Runs;
+        let stalled = chinwag_membership::Input::Stalled { lasted: self.moment_of(host).since(since) };
+        let first = self.rng.random_bool(0.5);
+        if first {
+            self.give(host, stalled.clone());
+        }
+        for input in std::mem::take(&mut self.machines[host.index()].waiting) {
+            self.give(host, input);
+        }
+        for arrived in std::mem::take(&mut self.machines[host.index()].inbox) {
+            self.happen(arrived);
+        }
+        if !first {
+            self.give(host, stalled);
+        }
+        self.expect_tick(host);
+    }
+}

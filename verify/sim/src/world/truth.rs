@@ -1,0 +1,64 @@
+//! What is true of all members, whether they run or not, at the moment when a node reports a count.
+
+use super::World;
+use crate::observation::{Fact, Host, Request};
+use crate::plan::WaitFor;
+use chinwag_base::Digest;
+use chinwag_crdt::{Clock, Dot};
+use chinwag_node::Node;
+
+impl World {
+    /// The hosts that a node has to count: those that it has learned of, unless their membership may have ended.
+    fn members_for(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
+        let machine = &self.machines[host.index()];
+        let known = machine.disk.acquainted.union(&machine.shown).copied();
+        let others = known.filter(move |other| *other != host);
+        let is_certain = |other: &Host| !self.removed.contains(other) && !self.plan.laptops.is_guest(*other);
+        others.filter(is_certain).chain([host])
+    }
+
+    /// Whether a host's disk has ever stored these writes. A hostile member counts if it says so.
+    fn has_stored(&self, host: Host, writes: &Clock) -> bool {
+        self.plan.is_hostile(host) || self.machines[host.index()].disk.has_ever_stored(writes)
+    }
+
+    /// A node has answered that a write's wait is met.
+    pub(super) fn wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
+        let mut writes = Clock::new();
+        token.iter().for_each(|dot| _ = writes.insert(*dot));
+        let holders = self.hosts().filter(|host| self.has_stored(*host, &writes)).count();
+        let members = self.members_for(host).count();
+        let lacking = self.members_for(host).filter(|member| !self.has_stored(*member, &writes)).collect();
+        self.observe(Fact::WaitMet { request, wait, holders, members, lacking });
+    }
+
+    /// A node reports that all members have its state.
+    pub(super) fn converged(&mut self, host: Host, node: &Node) {
+        if !self.plan.is_hostile(host) {
+            let writes = node.gossip().replica().clock();
+            let lacking = self.members_for(host).filter(|member| !self.has_stored(*member, writes)).collect();
+            self.observe(Fact::Converged { host, lacking });
+        }
+    }
+
+    /// Reports the correct peers with which a host can exchange frames, and whose state differs from its own.
+    pub(super) fn compare_with_peers(&mut self, host: Host) {
+        let digests = |host: Host| {
+            let replica = self.serving(host).filter(|_| !self.plan.is_hostile(host))?.gossip().replica();
+            Some([replica.digest().to_bytes(), replica.clock_digest().to_bytes()])
+        };
+        let Some(ours) = digests(host) else { return };
+        let mut facts = Vec::new();
+        for (&peer, link) in &self.machines[host.index()].links {
+            let is_open = link.peer_life == self.machines[peer.index()].life
+                && !self.network.is_cut(host, peer)
+                && !self.network.is_cut(peer, host)
+                && !self.network.is_stalled(link.connection);
+            if let Some(theirs) = digests(peer).filter(|theirs| is_open && *theirs != ours) {
+                let states = Digest::of("two states", [ours, theirs].as_flattened().as_flattened());
+                facts.push(Fact::Differs { host, peer, states });
+            }
+        }
+        facts.into_iter().for_each(|fact| self.observe(fact));
+    }
+}
