@@ -130,12 +130,16 @@ impl World {
         }
     }
 
-    /// Whether both nodes run, and each would admit the other.
-    fn can_connect(&self, a: NodeId, b: NodeId) -> bool {
-        let is_up = |id: NodeId| self.hosts.up().iter().any(|host| self.hosts.id(*host) == id);
+    /// Connects two running nodes if each admits the other. As in the daemon, a refusal contains the dialler's removal.
+    fn dial(&mut self, from: NodeId, to: NodeId) {
         let admits =
             |at: NodeId, peer: NodeId| self.node(at).membership().role(&self.grants[&peer]).is_some();
-        is_up(a) && is_up(b) && admits(a, b) && admits(b, a)
+        if admits(from, to) && admits(to, from) {
+            return self.connect(from, to);
+        }
+        if let Some(removal) = self.node(to).membership().roll().grant(&self.grants[&from]).err().cloned() {
+            self.give(from, Membership::Notices(vec![Arc::new(chinwag_base::Notice::Eviction(removal))]));
+        }
     }
 
     /// Connects a peer that has no core, and never sends its member record: the test makes up its frames.
@@ -237,7 +241,9 @@ impl chinwag_world::World for World {
             }
             Output::Store { serial, .. } => self.give(id, Membership::Stored { serial }),
             Output::PersistRecords { batch, .. } => self.give(id, Dht::Persisted { batch }),
-            Output::Dial { peer, .. } if self.can_connect(id, peer) => self.connect(id, peer),
+            Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
+                self.dial(id, peer)
+            }
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert((id, request), reply).is_none(), "one reply a request");
             }
