@@ -126,8 +126,11 @@ impl World {
     pub(super) fn grant(&mut self, host: Host, for_ms: Option<u64>) {
         self.count("grants_signed");
         let until = for_ms.map(|ms| self.machines[FOUNDER.index()].wall(self.now).plus_ms(ms));
-        let notice = Notice::Grant(grant_by_founder(host, Role::Member, until));
-        self.give(FOUNDER, chinwag_membership::Input::Notices(vec![Arc::new(notice)]));
+        // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
+        let first = until.map(|_| self.machines[host.index()].grant.clone());
+        let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
+        let notices = grants.map(|grant| Arc::new(Notice::Grant(grant))).collect();
+        self.give(FOUNDER, chinwag_membership::Input::Notices(notices));
     }
 
     /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
