@@ -102,11 +102,15 @@ impl Absences {
         names: &Names,
     ) -> Vec<Row> {
         let mut rows = Vec::new();
+        // Phi rises slowly for a member that has stalled before, but a cut that takes one member probably takes it too.
+        let too_long =
+            self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
         for member in membership.liveness(now) {
             if member.state == State::Alive
-                && member.phi >= membership.phi_down()
                 && !self.since.contains_key(&member.id)
                 && let Some(heard) = member.heard
+                && (member.phi >= membership.phi_down()
+                    || member.observed && too_long.is_some_and(|long| heard >= long))
             {
                 self.since.insert(member.id, (now, heard));
                 self.unreachable.insert(member.id, now);
