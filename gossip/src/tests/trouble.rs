@@ -117,6 +117,11 @@ fn a_replay_includes_the_repair_of_a_lost_row() {
     world.crash(1);
     let mut rows = 0..;
     world.nodes[1].disk.damage(|| rows.next() == Some(1));
+    let mut left = chinwag_crdt::Replica::new(chinwag_base::ReplicaId::ZERO);
+    for (position, row) in world.nodes[1].disk.read().rows {
+        left.replay(position, row);
+    }
+    world.nodes[1].durable = left.clock().clone();
     world.start(1);
     assert_eq!(world.gossip(1).replica().len(), 2);
     world.connect_all();
