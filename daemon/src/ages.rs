@@ -3,7 +3,7 @@
 //! Nothing is deleted because of the wall clock, only because of these ages. The file is written regularly and at an orderly
 //! end. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
 
-use crate::home::replace;
+use crate::home::{open_private, replace};
 use crate::storage::replaced::FileAges;
 use crate::storage::rows::{Row as _, to_row};
 use chinwag_base::Moment;
@@ -29,9 +29,10 @@ pub(crate) struct AgesFile {
 }
 
 impl AgesFile {
-    /// Reads the file at `path`, and returns the node's part of it.
+    /// Reads the file at `path`, which it creates if it is missing, and returns the node's part of it.
     pub(crate) fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
-        let content = std::fs::read(&path).ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
+        let row = open_private(&path).and_then(|_| std::fs::read(&path));
+        let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
         let (ages, recovered) = content.unwrap_or_default();
         (AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered }, ages)
     }
