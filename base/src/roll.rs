@@ -189,7 +189,8 @@ impl Roll {
             }
         }
         while self.leaves.len() > LEAVES_MAX
-            && let Some((_, last)) = self.leaves.iter().map(|(node, (place, _))| (*place, *node)).max()
+            && let Some((.., last)) =
+                self.leaves.iter().map(|(node, (place, leave))| (self.is_void(leave), *place, *node)).max()
         {
             self.leaves.remove(&last);
         }
@@ -223,7 +224,19 @@ impl Roll {
 
     /// Whether the removal of every possible member would still fit. No new member is invited otherwise.
     pub fn has_capacity(&self) -> bool {
-        self.notices.len() + MEMBERS_MAX < ROLL_NOTICES_MAX && self.leaves.len() + MEMBERS_MAX < LEAVES_MAX
+        // An evicted admin's notices and invented members must not end all invites.
+        let notices = self.notices.values().filter(|notice| !self.is_void(notice)).count();
+        let leaves = self.leaves.values().filter(|(_, leave)| !self.is_void(leave)).count();
+        notices + MEMBERS_MAX < ROLL_NOTICES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
+    }
+
+    /// Whether an admin behind a notice is evicted.
+    fn is_void(&self, notice: &Notice) -> bool {
+        let admins: Vec<NodeId> = match notice {
+            Notice::Eviction(eviction) => eviction.admins().collect(),
+            Notice::Grant(grant) => grant.admins().collect(),
+        };
+        self.evicted.breaks(&admins)
     }
 
     /// The leave of a node.
@@ -442,6 +455,9 @@ mod tests {
         full.merge(overlay(), [leave(3, &beta, NOW)]).unwrap();
         assert_eq!(full.notices().count(), LEAVES_MAX + 1);
         assert!(full.eviction(&key(2).id()).is_some() && !full.has_capacity());
+        let by_root = Eviction::by_root(&key(0), key(1).id(), name(), NOW);
+        full.merge(overlay(), [Arc::new(Notice::Eviction(by_root))]).unwrap();
+        assert!(full.has_capacity(), "the leaves behind an evicted admin don't count");
     }
 
     #[test]
