@@ -149,6 +149,7 @@ impl Core for Dht {
             Input::SendRefused { to } => self.on_send_refused(to),
             Input::Members { members } => self.on_members(members),
             Input::MembersChanged { members, gone } => self.on_members_changed(members, &gone),
+            Input::MembersKnown(are_known) => self.expiry.set_members_known(are_known),
             Input::Leaving(is_leaving) => self.on_leaving(is_leaving),
             Input::RoundTrips(round_trips) => self.on_round_trips(&round_trips),
             Input::Wall(wall) => self.wall = (wall, now),

@@ -38,6 +38,8 @@ pub(crate) struct Expiry {
     synced: BTreeMap<NodeId, Uptime>,
     /// Every member has been in sync since then.
     all_synced: Uptime,
+    /// Whether the member list is complete.
+    are_members_known: bool,
     next_step: Moment,
 }
 
@@ -45,7 +47,17 @@ impl Expiry {
     /// `uptime` is the latest that the recovered rows mention.
     pub(crate) fn new(now: Moment, uptime: Uptime) -> Self {
         let clock = UptimeClock::new(now, uptime);
-        Expiry { clock, synced: BTreeMap::new(), all_synced: Uptime::ZERO, next_step: now }
+        Expiry {
+            clock,
+            synced: BTreeMap::new(),
+            all_synced: Uptime::ZERO,
+            are_members_known: true,
+            next_step: now,
+        }
+    }
+
+    pub(crate) fn set_members_known(&mut self, are_known: bool) {
+        self.are_members_known = are_known;
     }
 }
 
@@ -75,6 +87,9 @@ impl Dht {
 
     /// Finds out since when all members have been in sync, and dials those that an old tombstone waits for.
     pub(crate) fn review_synced(&mut self) {
+        if !self.expiry.are_members_known {
+            return;
+        }
         self.expiry.synced.retain(|member, _| self.members.contains_key(member));
         let others = || self.members.keys().copied().filter(|member| *member != self.me);
         let synced = |member: NodeId| self.expiry.synced.get(&member).copied().unwrap_or_default();

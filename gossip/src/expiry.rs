@@ -69,6 +69,6 @@ fn is_over_for_good(cx: &Context, state: &State, life: ReplicaId, began: Moment)
             member.generation > life.generation || member.stopped && member.generation == life.generation
         }
         None if state.members().is_ended_guest(life.node) => false,
-        None => cx.now().since(began) >= ACQUAINTED_AFTER,
+        None => state.members().are_known() && cx.now().since(began) >= ACQUAINTED_AFTER,
     }
 }

@@ -4,7 +4,7 @@
 //! must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `leaving.rs`). From that moment it sends
 //! no acknowledgement, so no peer counts on a copy that is about to go.
 
-use chinwag_base::{Moment, NodeId, RequestId, Role};
+use chinwag_base::{Grant, Moment, NodeId, RequestId, Role};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
@@ -39,14 +39,15 @@ pub struct Left {
     pub lost: SoleCopies,
 }
 
-/// Why a node has not left. It goes on as a member.
+/// Why a node has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveError {
-    /// No other member is online that may write and isn't leaving too.
+    /// No other member is online that may write, is no guest and isn't leaving too.
     NoSuccessor(SoleCopies),
     /// The hand-over made no progress, or ran out of time.
     Timeout(SoleCopies),
-    /// The data is handed over and the leave is sent, but no peer has confirmed it. It may still take effect.
+    /// The data is handed over and the leave is sent, but no peer has confirmed it. It may still take effect, so the node
+    /// refuses writes from now on.
     Unconfirmed,
     /// Another request to leave is running.
     InProgress,
@@ -62,14 +63,16 @@ pub(crate) struct Leave {
 
 #[derive(Debug)]
 enum Phase {
-    /// `progress` was last seen to change at `since`.
-    HandingOver { progress: Progress, since: Moment, until: Option<Moment> },
+    /// `best` last improved at `since`.
+    HandingOver { best: Remaining, since: Moment, until: Option<Moment> },
     /// The leave is sent.
     Confirming { lost: SoleCopies, until: Moment },
+    /// The request has failed, but the leave may still take effect. So the node goes on refusing writes.
+    Unconfirmed { lost: SoleCopies },
 }
 
-/// The sole copies, and the fewest entries that a peer lacks.
-type Progress = (SoleCopies, Option<u64>);
+/// The sole writes, the sole records, and the fewest entries that a peer lacks.
+type Remaining = [u64; 3];
 
 /// What the node does next.
 pub(crate) enum Step {
@@ -83,11 +86,14 @@ pub(crate) enum Step {
 impl Leave {
     /// A hand-over that begins now, and ends at `until` at the latest.
     pub(crate) fn new(request: RequestId, is_forced: bool, until: Option<Moment>, now: Moment) -> Self {
-        Leave {
-            request,
-            is_forced,
-            phase: Phase::HandingOver { progress: Progress::default(), since: now, until },
-        }
+        Leave { request, is_forced, phase: Phase::HandingOver { best: [u64::MAX; 3], since: now, until } }
+    }
+
+    /// Lets a new request wait for the confirmation that the last one has missed. Returns false if the last one is still running.
+    pub(crate) fn retry(&mut self, request: RequestId, is_forced: bool, now: Moment) -> bool {
+        let Phase::Unconfirmed { lost } = self.phase else { return false };
+        *self = Leave { request, is_forced, phase: Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT } };
+        true
     }
 
     pub(crate) fn request(&self) -> RequestId {
@@ -96,15 +102,14 @@ impl Leave {
 
     /// Whether the leave is sent, and so can't be cancelled.
     pub(crate) fn is_sent(&self) -> bool {
-        matches!(self.phase, Phase::Confirming { .. })
+        !matches!(self.phase, Phase::HandingOver { .. })
     }
 
-    pub(crate) fn deadline(&self) -> Moment {
+    pub(crate) fn deadline(&self) -> Option<Moment> {
         match self.phase {
-            Phase::HandingOver { since, until, .. } => {
-                until.map_or(since + STALL_TIMEOUT, |until| until.min(since + STALL_TIMEOUT))
-            }
-            Phase::Confirming { until, .. } => until,
+            Phase::HandingOver { since, until, .. } => until.into_iter().chain([since + STALL_TIMEOUT]).min(),
+            Phase::Confirming { until, .. } => Some(until),
+            Phase::Unconfirmed { .. } => None,
         }
     }
 
@@ -118,29 +123,40 @@ impl Leave {
     ) -> Step {
         let has_left = membership.roll().leave(&membership.me()).is_some();
         let lost = match &mut self.phase {
-            Phase::Confirming { lost, until } => {
-                return match (has_left, now < *until) {
+            Phase::Unconfirmed { .. } => return Step::Wait,
+            &mut Phase::Confirming { lost, until } => {
+                return match (has_left, now < until) {
                     (false, true) => Step::Wait,
-                    (false, false) if !self.is_forced => Step::Finish(Err(LeaveError::Unconfirmed)),
-                    (is_confirmed, _) => Step::Finish(Ok(Left { is_confirmed, lost: *lost })),
+                    (false, false) if !self.is_forced => {
+                        self.phase = Phase::Unconfirmed { lost };
+                        Step::Finish(Err(LeaveError::Unconfirmed))
+                    }
+                    (is_confirmed, _) => Step::Finish(Ok(Left { is_confirmed, lost })),
                 };
             }
-            Phase::HandingOver { progress, since, .. } => {
-                let present =
-                    (SoleCopies::of(gossip, dht), gossip.peers().filter_map(|peer| peer.behind).min());
-                if std::mem::replace(progress, present) != present {
-                    *since = now;
+            Phase::HandingOver { best, since, .. } => {
+                let lost = SoleCopies::of(gossip, dht);
+                let behind = gossip.peers().filter_map(|peer| peer.behind).min().unwrap_or(u64::MAX);
+                for (best, remaining) in best.iter_mut().zip([lost.writes, lost.records, behind]) {
+                    if remaining < *best {
+                        (*best, *since) = (remaining, now);
+                    }
                 }
-                present.0
+                lost
             }
         };
-        if has_left {
-            // An earlier request was confirmed after its client had gone, or after a crash.
+        if has_left && (self.is_forced || lost == SoleCopies::default()) {
+            // An earlier process has left, and ended before it erased the key.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
+        // A guest's copy is out of reach once its grant has ended.
+        let is_lasting_writer = |grant: &Grant| grant.role() >= Role::Member && grant.until().is_none();
         let may_succeed = |peer: &NodeId| {
+            let record = || membership.records().find(|record| record.id() == *peer);
             membership.is_leaving_too(peer) != Some(true)
-                && membership.member(now, peer).is_some_and(|member| member.role >= Role::Member)
+                && record().is_some_and(|record| {
+                    membership.roll().grant(record.grant()).is_ok_and(is_lasting_writer)
+                })
         };
         let has_all = |peer: NodeId| {
             membership.is_leaving_too(&peer).is_some()
@@ -154,7 +170,7 @@ impl Leave {
         } else if membership.eviction().is_some() || !membership.alive_peers().any(|peer| may_succeed(&peer))
         {
             Some(LeaveError::NoSuccessor(lost))
-        } else if now >= self.deadline() {
+        } else if self.deadline().is_some_and(|deadline| deadline <= now) {
             Some(LeaveError::Timeout(lost))
         } else {
             return Step::Wait;

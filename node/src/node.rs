@@ -34,7 +34,7 @@ pub struct Node {
     bad_frames: BTreeMap<NodeId, u32>,
     /// The running request to leave.
     leave: Option<Leave>,
-    /// Whether gossip was last told that the member list is complete.
+    /// Whether gossip and DHT were last told that the member list is complete.
     knows_all_members: bool,
     overlay: OverlayId,
     verifier: Verifier,
@@ -184,12 +184,15 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
             }
             Input::Await { request, token, until } => self.begin_await(request, token, until),
-            Input::Leave { request, .. } if self.leave.is_some() => {
-                self.outputs
-                    .push_back(Output::Reply { request, reply: Reply::Left(Err(LeaveError::InProgress)) });
-            }
             Input::Leave { request, force, until } => {
-                self.set_leave(now, Some(Leave::new(request, force, until, now)))
+                match self.leave.as_mut().map(|leave| leave.retry(request, force, now)) {
+                    None => self.set_leave(now, Some(Leave::new(request, force, until, now))),
+                    Some(true) => {}
+                    Some(false) => {
+                        let reply = Reply::Left(Err(LeaveError::InProgress));
+                        self.outputs.push_back(Output::Reply { request, reply });
+                    }
+                }
             }
             Input::Gossip(chinwag_gossip::Input::Write { request, .. })
                 if self.leave.is_some() || self.has_sent_leave() =>
@@ -223,7 +226,7 @@ impl Core for Node {
         cores
             .into_iter()
             .chain([
-                self.leave.as_ref().map(Leave::deadline),
+                self.leave.as_ref().and_then(Leave::deadline),
                 awaits,
                 self.hope_until,
                 self.owners_grace_until,
@@ -274,6 +277,7 @@ impl Node {
                 // After a success, peers that ask must still learn that this node is leaving.
                 match result {
                     Ok(_) => self.leave = None,
+                    Err(LeaveError::Unconfirmed) => {}
                     Err(_) => self.set_leave(now, None),
                 }
                 self.outputs.push_back(Output::Reply { request, reply: Reply::Left(result) });
@@ -501,13 +505,15 @@ impl Node {
         let told = self.membership.members(now).map(|member| self.tell_of(member));
         let (members, owners): (Vec<_>, Vec<_>) = told.unzip();
         self.knows_all_members = self.membership.knows_all_members();
-        // In this order, so that gossip never takes a partial list for complete.
+        // In this order, so that no core takes a partial list for complete.
         if !self.knows_all_members {
             self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
         }
         self.gossip.handle(now, chinwag_gossip::Input::Members { members });
         self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
+        self.dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
+        self.dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
         self.pass_writers(now);
         self.pass_ended_guests(now);
     }

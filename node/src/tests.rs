@@ -48,6 +48,8 @@ struct World {
     closed: Vec<(NodeId, NodeId)>,
     /// Whether peers disconnect while the last rows of a transfer of whole cells are being written.
     cuts_transfers: bool,
+    /// Whether snapshots of the members reach the disk.
+    stores_members: bool,
 }
 
 impl World {
@@ -61,6 +63,7 @@ impl World {
             events: Vec::new(),
             closed: Vec::new(),
             cuts_transfers: false,
+            stores_members: true,
         }
     }
 
@@ -239,7 +242,9 @@ impl chinwag_world::World for World {
                 }
                 self.give(id, Gossip::Persisted { batch });
             }
-            Output::Store { serial, .. } => self.give(id, Membership::Stored { serial }),
+            Output::Store { serial, .. } if self.stores_members => {
+                self.give(id, Membership::Stored { serial })
+            }
             Output::PersistRecords { batch, .. } => self.give(id, Dht::Persisted { batch }),
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.dial(id, peer)

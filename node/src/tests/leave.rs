@@ -75,6 +75,21 @@ fn a_reader_is_no_successor() {
 }
 
 #[test]
+fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
+    let (mut world, a, b) = pair();
+    world.stores_members = false;
+    world.leave(a, false);
+    world.run(10 * S);
+    assert_eq!(world.left(a), Err(LeaveError::Unconfirmed));
+    world.write(a, 1, set("stranded", "v"), Wait::Local);
+    assert!(!world.has(a, "stranded"));
+    world.give(b, Membership::Stored { serial: u64::MAX - 1 });
+    world.leave(a, false);
+    world.run(3 * S);
+    assert_eq!(world.left(a), CLEAN);
+}
+
+#[test]
 fn the_last_two_members_never_both_leave() {
     for delay_ms in 0..25 {
         let (mut world, a, b) = pair();
