@@ -52,9 +52,21 @@ const SUPERSEDED: &str = "superseded";
 /// The version of `overlay.toml`.
 const PAPERS_FORMAT: u64 = 2;
 
-/// The data of a member, which moves to an archive when it leaves.
-const ARCHIVED: [&str; 7] =
-    ["store.redb", "store.journal", "store.end", "records.redb", "history", "ages", "snapshots"];
+/// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
+/// only copy, so it is not erased.
+const ARCHIVED: [&str; 11] = [
+    "store.",
+    "store-before-join.",
+    "records.",
+    "records-before-join.",
+    "history",
+    "ages",
+    "snapshots",
+    "replaced-",
+    "unsent-",
+    "root.key",
+    "root-",
+];
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -420,10 +432,19 @@ impl Home {
         DirBuilder::new().mode(0o700).create(&archive).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
         })?;
-        let exists = |file: &&str| self.dir.join(file).exists();
-        for file in ARCHIVED.into_iter().filter(exists) {
-            self.rename(&self.dir.join(file), &archive.join(file))?;
+        let files = fs::read_dir(&self.dir).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot read {}", self.dir.display())).because(e.to_string())
+        })?;
+        let files: Vec<String> =
+            files.flatten().filter_map(|file| file.file_name().into_string().ok()).collect();
+        for file in &files {
+            if ARCHIVED.iter().any(|prefix| file.starts_with(prefix)) {
+                self.rename(&self.dir.join(file), &archive.join(file))?;
+            } else if file.starts_with("identity-") {
+                self.remove(file)?;
+            }
         }
+        let exists = |file: &&str| self.dir.join(file).exists();
         // The grant goes before the key: a key without a grant is a node on its own, but a grant without its key can't start.
         ["port", "overlay.toml", "identity.key", "members"]
             .into_iter()

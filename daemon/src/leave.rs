@@ -75,12 +75,16 @@ fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {
             .hint("to leave without a hand-over: chinwag leave --force")
     };
     match error {
-        LeaveError::NoSuccessor(sole) => {
-            refused(Kind::Refused, "no other member is online that may write and isn't leaving too", sole)
-        }
+        LeaveError::NoSuccessor(sole) => refused(
+            Kind::Refused,
+            "no other member is online that can take over: a writer that is no guest and isn't leaving",
+            sole,
+        ),
         LeaveError::Timeout(sole) => refused(Kind::Timeout, "the hand-over has not finished in time", sole),
         LeaveError::Unconfirmed => Failure::new(Kind::Timeout, "no member has confirmed the leave")
-            .because("the data is handed over, and the leave may still take effect")
+            .because(
+                "the data is handed over, and the leave may still take effect, so this daemon refuses writes",
+            )
             .hint("chinwag leave"),
         LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is leaving already"),
     }

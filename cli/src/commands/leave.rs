@@ -75,5 +75,10 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     if !reply.confirmed {
         context.out.say(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
     }
+    if reply.archive.join("root.key").exists() {
+        context.out.say(
+            "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",
+        )?;
+    }
     context.out.say(&format!("Its key is erased. Its copy of the data is in {}", reply.archive.display()))
 }
