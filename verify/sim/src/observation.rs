@@ -118,6 +118,13 @@ pub enum Fact {
         /// The evicted member.
         about: Host,
     },
+    /// A node drops or refuses a guest whose time is over by its clock. That may be undone.
+    GuestEnded {
+        /// The node's host.
+        host: Host,
+        /// The guest.
+        about: Host,
+    },
     /// A node handles a frame of a hostile member.
     Heard {
         /// The node's host.

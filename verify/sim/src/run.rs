@@ -140,7 +140,8 @@ pub fn patience(plan: &Plan) -> Patience {
     let retries = round_trip.max(Duration::from_millis(30)) * lossy;
     // With advertised stalls, a decision by silence alone takes four times as long as phi does.
     let cuts = plan.has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
-    let stalls = plan.has(|action| matches!(action, Action::Pause { .. } | Action::Skip { .. }));
+    let sleeps = plan.has(|action| matches!(action, Action::Skip { .. }));
+    let stalls = sleeps || plan.has(|action| matches!(action, Action::Pause { .. }));
     let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)
@@ -159,7 +160,14 @@ pub fn patience(plan: &Plan) -> Patience {
     Patience {
         crash_known: Duration::from_secs(if stalls { 160 } else { 45 * slow }),
         // A stream stalled by a cut is retried up to a minute later.
-        meshed: Duration::from_secs(if cuts { 140 } else { 75 }),
+        // After a sleep, a host advertises the longest stall, so its crash may take as long as above to be detected.
+        meshed: Duration::from_secs(if sleeps {
+            170
+        } else if cuts {
+            140
+        } else {
+            75
+        }),
         converged: 3 * ROUND + 3 * retries + 8 * Duration::from_micros(plan.disk.fsync_us.1) + data + cells,
         aftermath: Duration::from_secs(45 * slow),
     }

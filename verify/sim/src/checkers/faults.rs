@@ -56,6 +56,8 @@ impl Faults {
                 let sleepers: Vec<usize> = self.running.iter().collect();
                 sleepers.into_iter().for_each(|index| self.change(Host(index as u32), now));
             }
+            // To the guest, the other members look cut off.
+            Fact::GuestEnded { about, .. } => self.change(*about, now),
             Fact::Evicted { about, .. } if self.runs(*about) => {
                 self.evicted.insert(*about);
             }

@@ -47,6 +47,8 @@ impl Checker for Incarnations {
                     *beliefs = Vec::new();
                 }
             }
+            // A guest that is admitted again is restored from its last record, as at a start.
+            Fact::GuestEnded { host, about } => *self.slot(*host, *about) = None,
             Fact::Believed { host, about, state, generation, incarnation, unverified } => {
                 let slot = self.slot(*host, *about);
                 let Some(last) = *slot else {

@@ -25,12 +25,22 @@ const ONCE_FAILED: [(u64, &str); 15] = [
     (5000716, "a hostile write reached correct members only as whole cells, through another hostile member"),
 ];
 
+/// The same for seeds with the life of laptops.
+const ONCE_FAILED_WITH_LAPTOPS: [(u64, &str); 5] = [
+    (1416, "the last skip was longer than a tombstone's longest life, and a stray copy was left"),
+    (3222, "a newcomer's inviter stopped for good before it had sent the members"),
+    (3408, "a guest that was down when its time ended is prolonged, and restored from its last record"),
+    (3424, "a host that had slept lost its power, and its only peer decided by silence alone"),
+    (3481, "a guest whose time is over is refused by all members, and declares them down"),
+];
+
 #[test]
 fn drawn_overlays_keep_what_they_promise() {
-    let kept = ONCE_FAILED.iter().map(|(seed, _)| *seed);
+    let kept = ONCE_FAILED.iter().map(|(seed, _)| (*seed, Some(false)));
+    let kept = kept.chain(ONCE_FAILED_WITH_LAPTOPS.iter().map(|(seed, _)| (*seed, Some(true))));
     let mut counted = 0;
-    for seed in (0..12).chain(kept) {
-        let outcome = run(&draw(seed, &Wishes::default()));
+    for (seed, laptops) in (0..12).map(|seed| (seed, None)).chain(kept) {
+        let outcome = run(&draw(seed, &Wishes { laptops, ..Wishes::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
         counted += usize::from(outcome.counts());
     }

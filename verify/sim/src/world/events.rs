@@ -40,7 +40,14 @@ impl World {
                 self.believed(host, id, State::Down, None, Some(incarnation), unverified);
             }
             E::Stopped { id, .. } => self.believed(host, id, State::Stopped, None, None, false),
-            E::Left { id, .. } | E::Expired { id, .. } => {
+            E::Expired { id, .. } => {
+                self.count("guests_ended");
+                if let Some(about) = self.host_of(&id) {
+                    self.observe(Fact::Reaped { host, about });
+                    self.observe(Fact::GuestEnded { host, about });
+                }
+            }
+            E::Left { id, .. } => {
                 if let Some(about) = self.host_of(&id) {
                     self.observe(Fact::Reaped { host, about });
                 }

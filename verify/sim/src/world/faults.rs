@@ -372,7 +372,7 @@ impl World {
         }
         self.administer();
         self.observe(Fact::Healed);
-        self.stage = super::finish::Stage::Mesh;
+        self.enter(super::finish::Stage::Mesh);
         self.queue.put(self.now, Happening::Look);
     }
 

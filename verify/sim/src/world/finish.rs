@@ -127,7 +127,7 @@ impl World {
         })
     }
 
-    fn enter(&mut self, stage: Stage) {
+    pub(super) fn enter(&mut self, stage: Stage) {
         self.stage = stage;
         self.looks.since = self.elapsed();
     }

@@ -8,7 +8,7 @@
 use super::World;
 use super::happening::{ConnectionId, Happening, Life};
 use super::machine::{Link, Run};
-use crate::observation::{Host, Stop};
+use crate::observation::{Fact, Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
 use chinwag_base::{Lane, NodeId};
@@ -123,6 +123,11 @@ impl World {
         }
         if self.refuses(from, to) || self.refuses(to, from) {
             self.count("evicted_refused");
+            for (host, about) in [(from, to), (to, from)] {
+                if self.refuses(host, about) && !self.knows_removal(host, about) {
+                    self.observe(Fact::GuestEnded { host, about });
+                }
+            }
             let (life, why) = (lives.0, DialFailure::Denied("evicted".to_owned()));
             return self.queue.put(self.now, Happening::DialFailed { host: from, life, peer: to, dial, why });
         }

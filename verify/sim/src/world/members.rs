@@ -24,7 +24,13 @@ impl World {
         let has_joined =
             |host: Host| host == FOUNDER || !self.machines[host.index()].disk.members.members.is_empty();
         let may_invite = |host: &Host| *host != joiner && has_joined(*host) && !self.is_retired(*host);
-        self.running().into_iter().filter(may_invite).collect()
+        let (informed, others): (Vec<Host>, _) =
+            self.running().into_iter().filter(may_invite).partition(|host| self.knows_all_members(*host));
+        if informed.is_empty() { others } else { informed }
+    }
+
+    fn knows_all_members(&self, host: Host) -> bool {
+        self.node(host).is_some_and(|node| node.membership().knows_all_members())
     }
 
     /// Gives a node without known members a seed address: the first host, or another one if that doesn't run.
@@ -54,13 +60,13 @@ impl World {
     }
 
     /// What an admin does once everything is mended: makes guests and readers members, evicts retired hosts, and in every second
-    /// run also those that are gone, and invites hosts that know no member.
+    /// run also those that are gone, and invites hosts whose inviter has sent no list of members.
     pub(super) fn administer(&mut self) {
         for host in self.hosts() {
             let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);
             let is_gone = self.plan.gone.contains(&host) && self.plan.seed % 2 == 1;
             if machine.is_up() {
-                let is_alone = machine.disk.members.members.is_empty();
+                let is_alone = machine.disk.members.members.is_empty() || !self.knows_all_members(host);
                 if laptops.is_guest(host) || laptops.readers.contains(&host) {
                     self.grant(host, None);
                 }
