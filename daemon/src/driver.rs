@@ -226,11 +226,14 @@ impl Driver {
         }
     }
 
-    /// Publishes the stuck differences for the health check, and stores changed acknowledgements.
+    /// Publishes the stuck differences and an incomplete member list for the health check, and stores changed acknowledgements.
     fn follow_replication(&mut self, now: Moment) {
         let gossip = self.node.gossip();
         let stuck = gossip.stuck().map(|(peer, lasted)| (self.observer.name(&peer), lasted));
         lock(&self.gauges).stuck_peers = stuck.collect();
+        let since = lock(&self.gauges).members_partial_since.unwrap_or_else(clock::now);
+        lock(&self.gauges).members_partial_since =
+            (!self.node.membership().knows_all_members()).then_some(since);
         if let Some(acknowledged) = &mut self.turn.acknowledged {
             acknowledged.store_if_due(gossip, &self.storage, now);
         }

@@ -54,6 +54,13 @@ fn unsaved(at: Moment, why: String, now: Moment) -> Option<Trouble> {
     (now.since(at) < UNSAVED_FOR).then_some(trouble)
 }
 
+/// A newcomer has the member list within a few round trips. Without it, every count is too low.
+fn partial_members(lasted: Duration) -> Option<Trouble> {
+    const USUAL: Duration = Duration::from_secs(15);
+    let message = "the list of members is incomplete: counts are too low, and no wait is met";
+    (lasted >= USUAL).then(|| Trouble::new("members", message, "start another member, which sends the list"))
+}
+
 /// A running node.
 pub(crate) struct Engine {
     /// The key.
@@ -359,6 +366,7 @@ impl Engine {
             stuck("records", "the disk has not finished a read of DHT records", reading, CHECK_DISK),
             refused("storage", "changes of the member list", gauges.members_fault),
             refused("records", "DHT records", gauges.records_fault),
+            gauges.members_partial_since.and_then(|since| partial_members(clock::now().since(since))),
             crate::health::sync_stuck(&gauges.stuck_peers),
             stuck("node", "the task that owns the node has not run", &self.driving, restart),
             self.network.as_ref().and_then(|network| {

@@ -18,6 +18,8 @@ pub(crate) struct Gauges {
     pub(crate) unsaved: Option<(Moment, String)>,
     /// Why the last batch of records failed, until one succeeds.
     pub(crate) records_fault: Option<String>,
+    /// Since when the member list has been incomplete, if it is.
+    pub(crate) members_partial_since: Option<Moment>,
     /// Why the members could not be stored, until they are.
     pub(crate) members_fault: Option<String>,
     /// Per second over the last few seconds: rounds, bytes in, bytes out.

@@ -162,6 +162,8 @@ async fn a_lost_members_file_meets_no_wait_and_a_damaged_one_stops_the_start() {
     ada.start_again().await;
     assert_eq!(ada.told("members.missing").len(), 1);
     ground.type_in("-n ada set k v --wait all --timeout 1s").await.exits(1);
+    ground.type_in("-n ada dht get motto").await.exits(7).says("doesn't know yet");
+    ground.type_in("-n ada invite").await.exits(4).says("doesn't have the list of members");
     bob.start_again().await;
     agree(&[&ada, &bob]).await;
     ground.type_in("-n ada set k v --wait all --timeout 20s").await.exits(0);

@@ -60,6 +60,20 @@ pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWrit
     }))
 }
 
+/// The names of members that could not be asked. While the member list is incomplete, no miss is definite.
+fn unasked_names(
+    node: &chinwag_node::Node,
+    observer: &Observer,
+    members: impl Iterator<Item = chinwag_base::NodeId>,
+) -> Vec<String> {
+    let mut names: Vec<String> = members.map(|member| observer.name(&member)).collect();
+    names.sort();
+    if !node.membership().knows_all_members() {
+        names.push("members that this daemon doesn't know yet".to_owned());
+    }
+    names
+}
+
 pub(super) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtCell> {
     let key = parse_key(&key)?;
     let query: DhtCellQuery = parse_query(&uri)?;
@@ -186,7 +200,7 @@ pub(super) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtReco
 /// Looks at so many rows that the driver's task is not held up, and no more.
 fn page(node: &Node, observer: &Observer, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
     let me = node.membership().me();
-    let unasked = node.dht().absent_holders().map(|member| observer.name(&member)).collect();
+    let unasked = unasked_names(node, observer, node.dht().absent_holders());
     let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
     for (looked_at, (id, held, _)) in node.dht().store().after(after).enumerate() {
         if looked_at == SCAN_RECORDS_MAX || page.records.len() == limit {
@@ -275,8 +289,7 @@ impl Told {
         let (trace, unasked, owners) = engine
             .look(move |node, observer, _| {
                 let owners = node.dht().owners_of(&wanted).len();
-                let mut unasked: Vec<String> = unasked.iter().map(|member| observer.name(member)).collect();
-                unasked.sort();
+                let unasked = unasked_names(node, observer, unasked.into_iter());
                 (trace.iter().map(|a| asked(a, owners, observer)).collect(), unasked, owners)
             })
             .await?;

@@ -105,6 +105,12 @@ pub(crate) async fn make_invite(
             .because("only an admin can invite")
             .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
     }
+    // This node and its invitee would take each other for the whole overlay.
+    if !engine.look(|node, _, _| node.membership().knows_all_members()).await? {
+        return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
+            .hint("start another member, which sends the list")
+            .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
+    }
     if !engine.door.roll().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", papers.name))
             .because("it has stored so many removals that those of further members might not fit")

@@ -110,8 +110,11 @@ pub(crate) async fn commit(
 
 /// Refuses a wait for more members than there are, which could only end in a timeout.
 async fn can_wait_for(engine: &Engine, wanted: u64) -> Result<(), Failure> {
-    let members = engine.look(|node, _, now| node.membership().liveness(now).count() as u64).await?;
-    if wanted <= members {
+    let look = |node: &chinwag_node::Node, _: &_, _| {
+        (node.membership().records().count() as u64, node.membership().knows_all_members())
+    };
+    let (members, are_all) = engine.look(look).await?;
+    if wanted <= members || !are_all {
         return Ok(());
     }
     let have = if members == 1 { "1 member".into() } else { format!("{members} members") };
