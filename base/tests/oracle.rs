@@ -38,7 +38,7 @@ fn what_identifies_is_written_alike() {
     let admin = Grant::by_root(&root, ada.id(), Role::Admin);
     // Roles, the absent admin, and the signature in two halves.
     let written = codec::encode(&admin);
-    let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()), u64::MAX);
+    let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()), None::<u64>);
     let theirs = wincode::config::serialize(&terms, Configuration::default().with_varint_encoding()).unwrap();
     let (head, tail) = (&written[..theirs.len()], &written[theirs.len()..]);
     assert_eq!(head[..48], theirs[..48]);

@@ -58,7 +58,7 @@ impl Observer {
         self.absences = Absences::new(now, membership);
     }
 
-    /// Learns a name from the address book.
+    /// Learns a member's name.
     pub(crate) fn knows(&mut self, id: NodeId, name: &Name) {
         self.names.insert(id, name);
     }

@@ -63,7 +63,7 @@ impl OwnWrites {
             let replica = node.gossip().replica();
             let mut clock = replica.clock().clone();
             // A large state is still arriving, but its clock comes first.
-            replica.session().into_iter().for_each(|session| _ = clock.merge(&session.clock));
+            replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
             clock
         };
         let clock = engine.look(overlay_clock).await?;

@@ -151,13 +151,14 @@ impl Agreement {
                 (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
             }
             // A member that merely goes offline lacks nothing yet.
-            Status::Partial if self.has_unreported_change || agreeing > self.fewest_agreeing => {
-                if self.partial_from <= now {
-                    let (digest, missing) = (state.replica().digest(), members.offline().collect());
-                    cx.event(Event::Partial { digest, members: agreeing, missing });
-                    self.partial_from = now + PARTIAL_SPACING;
-                    (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
-                }
+            Status::Partial
+                if (self.has_unreported_change || agreeing > self.fewest_agreeing)
+                    && self.partial_from <= now =>
+            {
+                let (digest, missing) = (state.replica().digest(), members.offline().collect());
+                cx.event(Event::Partial { digest, members: agreeing, missing });
+                self.partial_from = now + PARTIAL_SPACING;
+                (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
             }
             // Before the first list of members, nothing shows that this node is really alone.
             Status::Alone if members.get(cx.me().node).is_some() => {

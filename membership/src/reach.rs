@@ -243,7 +243,7 @@ impl Membership {
         self.send(to, Lane::Bulk, Message::Answer(Answer { caller, number, report }));
     }
 
-    /// Whether a frame from this member is expected: not if it left or is down, or if its unused connection was closed.
+    /// Whether a frame from this member is expected: not if it is stopped or down, or if its unused connection was closed.
     fn should_hear(&self, id: &NodeId) -> bool {
         self.view.is_present(id) && (self.is_connected(id) || self.is_dialled(id))
     }

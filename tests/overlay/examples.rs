@@ -91,7 +91,7 @@ async fn a_file_is_shared_by_its_hash() {
             "ada adds 1000000 bytes as 4 blobs and 1 that lists them",
             // The same bytes have the same name in every run, and on every machine.
             "its name is ed9c85b137ab63366eab07b22bdb7524a5767b6389f527c3ed0f41c879084584",
-            "ada leaves",
+            "ada stops",
             "bob reads 1000000 bytes by that name, and they are ada's: true",
             "cleo adds the same bytes, and the name is the same: true",
             "one byte more, and the name is the same: false"

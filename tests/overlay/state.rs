@@ -671,7 +671,8 @@ async fn a_watch_ends_when_its_reader_does() {
 async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
     use chinwag_api::{Watched, What};
     let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+    // With a third member the verdict takes a moment, and not half a minute.
+    let [alpha, mut beta, _gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), Watched::Ready(_)));
     let mut next =

@@ -148,8 +148,8 @@ async fn a_lone_daemon_in_json() {
         {"schema":"chinwag.init/1","overlay":{"name":"home","id":"[..]"},"name":"alpha","id":"12D3KooW[..]"}
         $ chinwag --json invite --uses 3 --expires 2h --role admin
         {"schema":"chinwag.invite/1","token":"cw2home-[..]","overlay":{"name":"home","id":"[..]"},"uses":3,"role":"admin","expires_unix_ms":[..],"expires_in_s":7200,"addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"]}
-        $ chinwag --json leave
-        {"schema":"chinwag.leave/1","name":"alpha","pid":[..]}
+        $ chinwag --json leave --force
+        {"schema":"chinwag.leave/1","name":"alpha","pid":[..],"confirmed":false,"lost_writes":6,"lost_records":0,"archive":"[..]"}
         $ chinwag --json leave
         ! {"schema":"chinwag.error/1","kind":"unreachable","message":"no chinwagd is running for this user","because":["looked in [..]/run: empty"],"try":["chinwag up","chinwag lab 3"],"exit":3}
         ? 3
@@ -200,7 +200,7 @@ async fn three_members_in_text() {
         ? 4
         $ chinwag -n gamma leave
         ✓ gamma has left and ended after [..]
-        ! To bring it back: chinwag -n gamma up -d --data [..]
+        ! Its key is erased. Its copy of the data is in [..]
         "#,
     )
     .await;

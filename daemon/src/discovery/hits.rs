@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The first pause, long enough for a dial of both transports.
 const PAUSE_MIN: Duration = Duration::from_secs(3);
-/// The longest pause for a node that is not in the address book.
+/// The longest pause for a node that is no known member.
 const PAUSE_STRANGER_MAX: Duration = Duration::from_secs(3_600);
 /// The longest pause for a member that we know: it may have been out of reach, and be back.
 const PAUSE_MEMBER_MAX: Duration = Duration::from_secs(60);
@@ -24,9 +24,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 pub(super) enum Standing {
     /// A member that is connected already.
     Connected,
-    /// A member in the address book.
+    /// A known member.
     Member,
-    /// Not in the address book.
+    /// No known member.
     Stranger,
 }
 

@@ -6,7 +6,7 @@
 //! announcement     ──► hits (is it worth a dial?) ──► Seed ──► membership dials
 //! ```
 //!
-//! It covers two cases that the address book does not: a member that moved while all others were down, and members that have
+//! It covers two cases that stored addresses do not: a member that moved while all others were down, and members that have
 //! never met. An announcement is only a hint: membership decides whether to dial the address, and admission whether the node
 //! there is a member.
 //!

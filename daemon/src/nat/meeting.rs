@@ -114,7 +114,7 @@ impl Meeting {
         }
     }
 
-    /// The members that are down or have left, with their names. A daemon leaves when its machine shuts down, and may start elsewhere.
+    /// The members that are down or stopped, with their names. A stopped daemon may start elsewhere.
     /// `None` if the driver has ended.
     async fn missing(&self) -> Option<BTreeMap<NodeId, String>> {
         let (reply, answer) = oneshot::channel();

@@ -179,7 +179,8 @@ impl chinwag_world::World for World {
                 }
             },
             Output::Close { peer } => {
-                if self.links.remove(&(host, self.hosts.host_of(&peer).unwrap())) {
+                let was_open = self.links.remove(&(host, self.hosts.host_of(&peer).unwrap()));
+                if was_open {
                     self.feed(host, Input::Disconnected { peer, reason: Lost::Local });
                 }
             }

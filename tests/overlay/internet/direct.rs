@@ -40,7 +40,7 @@ async fn laptops_that_have_met_reconnect_without_a_public_member() {
     invite.await.says("Works on this network only. For elsewhere, run `chinwag invite` on ada.");
     ada.kill_9();
     for later in [0, 7] {
-        // The address book is written at most once a second.
+        // The members file is written at most once a second.
         tokio::time::sleep(Duration::from_secs(3)).await;
         bob.kill_9();
         cyn.kill_9();

@@ -36,7 +36,7 @@ fuzz_target!(|bytes: &[u8]| {
             if let Some(held) = decoded_tightly::<LIMIT, Held>(bytes) {
                 let _ = (held.digest(), held.memory_bytes(), held.blob_bytes(), held.to_record(None));
                 let mut joined = held.clone();
-                if joined.join(&held, samples::NOW).is_ok() {
+                if joined.join(&held).is_ok() {
                     assert_eq!(joined.digest(), held.digest());
                 }
             }

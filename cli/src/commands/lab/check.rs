@@ -21,7 +21,7 @@ pub(super) const DAEMONS_MIN: u8 = 3;
 const AGREE_BUDGET: Duration = Duration::from_millis(1_000);
 const SUSPECT_BUDGET: Duration = Duration::from_millis(600);
 const DOWN_BUDGET: Duration = Duration::from_millis(1_500);
-const LEAVE_BUDGET: Duration = Duration::from_millis(1_000);
+const GOODBYE_BUDGET: Duration = Duration::from_millis(1_000);
 const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 
 /// The record that the check puts.
@@ -64,12 +64,12 @@ enum Step {
     Record,
     Kill,
     Restart,
-    Leave,
+    Goodbye,
     Stop,
 }
 
 const STEPS: [Step; 7] =
-    [Step::Agree, Step::Write, Step::Record, Step::Kill, Step::Restart, Step::Leave, Step::Stop];
+    [Step::Agree, Step::Write, Step::Record, Step::Kill, Step::Restart, Step::Goodbye, Step::Stop];
 
 struct Check<'a> {
     lab: &'a mut Lab,
@@ -141,7 +141,7 @@ impl Check<'_> {
             Step::Record => self.record().await,
             Step::Kill => self.kill().await,
             Step::Restart => self.restart().await,
-            Step::Leave => self.leave().await,
+            Step::Goodbye => self.goodbye().await,
             Step::Stop => self.stop().await,
         }
     }
@@ -298,20 +298,20 @@ impl Check<'_> {
     }
 
     /// A clean stop of the second, seen by all others.
-    async fn leave(&mut self) -> Result<(), End> {
-        let leaver = 1;
+    async fn goodbye(&mut self) -> Result<(), End> {
+        let stopping = 1;
         let begun = Instant::now();
-        let name = self.lab.children[leaver].name().to_owned();
-        self.lab.children[leaver].client()?.stop(chinwag_api::StopRequest::default()).await?;
+        let name = self.lab.children[stopping].name().to_owned();
+        self.lab.children[stopping].client()?.stop(chinwag_api::StopRequest::default()).await?;
         self.until(&name, |state| state == MemberState::Stopped, "see that it stopped").await?;
         let took = begun.elapsed();
-        if !self.lab.children[leaver].wait_until_ended(begun + STEP_TIMEOUT).await {
+        if !self.lab.children[stopping].wait_until_ended(begun + STEP_TIMEOUT).await {
             return Err(
                 Failure::new(Kind::CheckFailed, format!("{name} said goodbye but did not end")).into()
             );
         }
-        clean(&self.lab.children[leaver])?;
-        self.works(format!("{name} stopped cleanly, seen by all"), took, Some(LEAVE_BUDGET))
+        clean(&self.lab.children[stopping])?;
+        self.works(format!("{name} stopped cleanly, seen by all"), took, Some(GOODBYE_BUDGET))
     }
 
     async fn stop(&mut self) -> Result<(), End> {

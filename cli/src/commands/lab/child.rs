@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::mpsc;
 
-/// How long a daemon may take to leave before it is killed.
+/// How long a daemon may take to stop before it is killed.
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
 /// Log lines that wait to be printed; further ones wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
@@ -36,7 +36,7 @@ pub(super) struct Child {
     name: String,
     process: tokio::process::Child,
     pid: u32,
-    /// Held open: the daemon leaves when it ends, however we end.
+    /// Held open: the daemon stops when it ends, however we end.
     _stdin: Option<ChildStdin>,
     spawned: Instant,
     entry: Option<Entry>,
@@ -242,7 +242,7 @@ impl Child {
         }
     }
 
-    /// Asks it to leave gracefully. A paused daemon is resumed, by whatever it was paused.
+    /// Asks it to stop. A paused daemon is resumed, by whatever it was paused.
     pub(super) fn ask_to_end(&self) {
         self.signal(Signal::TERM);
         self.signal(Signal::CONT);

@@ -1,7 +1,7 @@
 //! A few daemons on this machine: a demonstration, a development bench and a smoke test.
 //!
 //! The daemons are processes of this very program, and form an overlay through init, invite and join, as on several
-//! machines. None outlives the lab: each leaves when its standard input ends, which the system ensures however the lab
+//! machines. None outlives the lab: each stops when its standard input ends, which the system ensures however the lab
 //! ends.
 
 mod check;
@@ -45,7 +45,7 @@ pub(crate) struct LabArgs {
     /// The number of daemons
     #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
     daemons: u8,
-    /// Prove that they work: write, read, kill -9, restart, leave; then stop and exit with 0 or 1
+    /// Prove that they work: write, read, kill -9, restart, stop one; then end and exit with 0 or 1
     #[arg(long)]
     check: bool,
     /// With --check: go on after a step that failed
@@ -101,7 +101,7 @@ impl LabArgs {
             result = self.work(&mut lab, context) => result,
             () = stop.wait() => Ok(Exit::Yes),
         };
-        // The daemons leave, also after an error; a second signal kills them.
+        // The daemons stop, also after an error; a second signal kills them.
         let told = tokio::select! {
             told = lab.stop() => told,
             () = stop.wait() => lab.kill().await,
@@ -301,7 +301,7 @@ impl Lab {
         }
     }
 
-    /// Lets all leave, and kills those that take too long. Returns whether all ended by themselves.
+    /// Stops all, and kills those that take too long. Returns whether all ended by themselves.
     async fn stop(&mut self) -> bool {
         for child in &self.children {
             child.ask_to_end();

@@ -27,7 +27,8 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     }
     let mut fate = Fate { rng: &mut rng, plan, begin_ms: BEGIN_MS };
     // Newcomers are drawn first, so that they take part in the rest.
-    let kinds: [(f64, fn(&mut Fate<'_>)); 11] = [
+    type AddSteps = fn(&mut Fate<'_>);
+    let kinds: [(f64, AddSteps); 11] = [
         (0.3, |fate| fate.newcomer(None)),
         (0.3, |fate| fate.rejoin()),
         (0.6, |fate| fate.shutdown()),
