@@ -169,7 +169,7 @@ async fn a_former_member_says_so_with_a_daemon_and_without_one() {
     let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     alpha.client.evict(&of("evicted")).await.unwrap();
     let former =
-        [(evicted, "was evicted from home", "chinwag join"), (guest, "its time is over", "chinwag grant")];
+        [(evicted, "was evicted from home", "join TOKEN"), (guest, "its time is over", "grant NAME --for")];
     for (mut daemon, why, way_back) in former {
         let name = daemon.name.clone();
         let run = async |line: &str| ground.type_in(&line.replace("NAME", &name)).await;
