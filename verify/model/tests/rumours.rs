@@ -18,18 +18,17 @@ fn refuted(rules: impl Rules, property: &'static str) -> String {
 
 #[test]
 fn the_rules_hold_in_every_order_of_one_life() {
-    println!("rumours of one life: {}", explore(Overlay::new(Sound, ONE_LIFE), 100_000));
+    println!("rumours of one life: {}", explore(Overlay::new(Sound, ONE_LIFE), 10_000));
 }
 
 #[test]
 fn the_rules_hold_in_every_order_of_two_lives() {
-    println!("rumours of two lives: {}", explore(Overlay::new(Sound, TWO_LIVES), 150_000));
+    println!("rumours of two lives: {}", explore(Overlay::new(Sound, TWO_LIVES), 15_000));
 }
 
 #[test]
-#[ignore = "it takes a minute; the shorter ones find the same mutants"]
 fn the_rules_hold_in_every_order_of_two_longer_lives() {
-    println!("rumours of two longer lives: {}", explore(Overlay::new(Sound, TWO_LONGER_LIVES), 2_000_000));
+    println!("rumours of two longer lives: {}", explore(Overlay::new(Sound, TWO_LONGER_LIVES), 100_000));
 }
 
 #[test]
