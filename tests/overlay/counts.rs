@@ -79,6 +79,7 @@ async fn counts_three(ground: &Ground, ada: &Daemon) {
     shows("-n ada trace shared", 0, &["offline, but has it"]).await;
     let doctor = ground.type_in("-n ada doctor").await;
     assert!(doctor.out.contains("1 of 3 members online; 2 writes are only on this machine"), "{doctor:?}");
+    assert!(doctor.out.contains("all other members are shut down"), "{doctor:?}");
 
     // The page draws these replies.
     assert_eq!(ada.client.members().await.unwrap().members.len(), 3);

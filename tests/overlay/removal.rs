@@ -39,6 +39,8 @@ async fn a_replaced_laptop_hands_over_its_files_and_returns_only_with_a_new_key(
     ground.type_in("-n new set k w --wait all").await.exits(0);
     assert!(ground.type_in("-n new members --all").await.exits(0).out.contains("left"));
 
+    ground.type_in("-n new explain old").await.exits(1).says("old is no longer a member (left)");
+
     old.start_again().await;
     let status = old.status().await;
     assert!(status.id != id && status.overlay.is_none() && status.keys == 0, "{status:?}");

@@ -108,7 +108,7 @@ fn describe(plan: &Evicted) -> String {
 /// Only a person at a terminal is asked.
 fn ask(context: &mut Context, plan: &Evicted) -> Result<bool, End> {
     if !context.can_ask() {
-        let message = format!("nothing was done: to evict {} can't be undone", printable(&plan.name));
+        let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
     context.out.prose(&describe(plan))?;

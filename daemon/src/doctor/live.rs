@@ -39,6 +39,7 @@ struct Other {
     id: NodeId,
     name: String,
     is_down: bool,
+    is_stopped: bool,
     addresses: Vec<Address>,
     /// What it reports to be wrong with itself.
     health: Option<String>,
@@ -68,6 +69,7 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
             id: m.id,
             name: observer.name(&m.id),
             is_down: m.state == State::Down,
+            is_stopped: m.state == State::Stopped,
             health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present()),
             addresses: m.addresses,
         });
@@ -217,6 +219,10 @@ fn members(others: &[Other], gauges: &Gauges) -> Finding {
         return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
     }
     let connections = &gauges.connections;
+    if connections.is_empty() && others.iter().all(|other| other.is_stopped) {
+        let message = "all other members are shut down, so new writes are only on this machine";
+        return Finding::warning("members", message, "start one of them: chinwag up -d, on its machine");
+    }
     if connections.is_empty() {
         let at = |other: &Other| {
             let elsewhere: Vec<Address> =
@@ -250,7 +256,7 @@ async fn udp(others: &[Other], gauges: &Gauges) -> Vec<Finding> {
     let asked: Vec<(&Other, Address, SocketAddr)> = others
         .iter()
         // The connection to a killed process can outlive it for some seconds.
-        .filter(|other| !other.is_down)
+        .filter(|other| !other.is_down && !other.is_stopped)
         .filter_map(|other| {
             let connected = gauges.connections.get(&other.id)?.address?;
             // A NAT drops the question, which comes from another port than the connection.

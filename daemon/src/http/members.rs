@@ -168,7 +168,18 @@ pub(super) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> An
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
     let look = move |node: &Node, observer: &Observer, now: Moment| {
-        let id = meant(node, observer, now, &name)?.id;
+        let id = meant(node, observer, now, &name)
+            .map_err(|failure| {
+                match former(node.membership()).into_iter().rfind(|former| former.name == name) {
+                    Some(former) => Failure::new(
+                        Kind::NoSuchMember,
+                        format!("{name} is no longer a member ({})", former.removal),
+                    )
+                    .hint("chinwag members --all"),
+                    None => failure,
+                }
+            })?
+            .id;
         let shown = |m| member(node, observer, &standings(node), &connections, m);
         let member = node.membership().member(now, &id).map(shown);
         let member = member.expect("a member, because its id was found in this view");
