@@ -7,6 +7,7 @@ use crate::checkers::ttl;
 use crate::observation::{Fact, Host};
 use crate::plan::{Action, Wish};
 use chinwag_base::{Digest, Key, Moment};
+use chinwag_crdt::Part;
 use chinwag_membership::State;
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -216,10 +217,12 @@ impl World {
         }
     }
 
-    /// Whether a node's cell of this key has any content, hidden or not.
+    /// Whether a node's cell of this key has any content, hidden or not. A hostile writer can send a value without its lease in a whole
+    /// cell, so beside one only a lease counts.
     fn stores(&self, host: Host, key: &Key) -> bool {
         let cells = self.node(host).map(|node| node.gossip().replica().slice_of([key], usize::MAX).0.cells);
-        cells.into_iter().flatten().any(|(_, parts)| !parts.is_empty())
+        let counts = |part: &Part| matches!(part, Part::Lease { .. }) || !self.plan.has_hostile_writer();
+        cells.into_iter().flatten().any(|(_, parts)| parts.iter().any(counts))
     }
 
     /// Reports the state and beliefs of every node.
