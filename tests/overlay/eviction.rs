@@ -189,7 +189,9 @@ async fn a_former_member_says_so_with_a_daemon_and_without_one() {
         daemon.terminate();
         assert!(daemon.ended().await.success());
         let doctor = run("doctor --data NAME").await.exits(1);
-        assert!(doctor.out.contains(why) && doctor.out.contains(way_back), "{doctor:?}");
+        // It wraps long hints.
+        let text = doctor.out.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains(why) && text.contains(way_back), "{doctor:?}");
     }
 }
 

@@ -418,6 +418,7 @@ mod tests {
     #[test]
     fn members_that_are_down_are_a_problem() {
         let other = |name: &str, is_down| Other {
+            is_stopped: false,
             id: NodeId::from_bytes([3; 32]),
             name: name.into(),
             is_down,
