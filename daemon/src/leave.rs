@@ -8,6 +8,8 @@ use chinwag_base::{OverlayName, Role};
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use std::time::Duration;
 
+const FORCE: &str = "to leave without a hand-over: chinwag leave --force";
+
 /// Hands over and leaves, within `timeout` if there is one. After a success the driver ends with
 /// [`Ending::Leave`](crate::Ending::Leave).
 ///
@@ -22,16 +24,17 @@ pub(crate) async fn leave(
     let Some(papers) = &engine.papers else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
+    // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
+    if !force && engine.door.roll().leave(&engine.keypair.id()).is_none() {
+        engine.is_member().map_err(|excluded| excluded.hint(FORCE))?;
+    }
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
     else {
         unreachable!("`Leave` is answered by `Left`")
     };
     let Left { is_confirmed, lost } = result.map_err(|error| match (engine.is_member(), error) {
-        // Starting another member would not help: it refuses this node.
-        (Err(excluded), LeaveError::NoSuccessor(_)) => {
-            excluded.hint("to leave without a hand-over: chinwag leave --force")
-        }
+        (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE),
         (_, error) => failure(error, &papers.name),
     })?;
     Ok(LeaveReply {
@@ -72,7 +75,7 @@ fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {
             .because(why)
             .because(lost)
             .hint("start another member, and leave again: chinwag members")
-            .hint("to leave without a hand-over: chinwag leave --force")
+            .hint(FORCE)
     };
     match error {
         LeaveError::NoSuccessor(sole) => refused(

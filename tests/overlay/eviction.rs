@@ -31,7 +31,7 @@ async fn a_stolen_machine_is_out_and_stays_out() {
     // It says why, and gets nothing by a restart, by an old invite, or with its files on another machine.
     let is_out = async |name: &str| {
         let told = ground.type_in(&format!("-n {name} set stolen yes")).await.exits(4);
-        told.says("this node was evicted from home").says("join TOKEN");
+        told.says("this node was evicted from home").says("join again with a new key");
         for daemon in [&alpha, &beta, &epsilon] {
             assert_eq!(daemon.sees("gamma").await, None);
             assert_eq!(daemon.get("stolen").await.unwrap_err().kind, Kind::NoSuchKey);
@@ -165,11 +165,13 @@ async fn a_guest_is_out_when_its_time_is_over_until_an_admin_prolongs_it() {
 async fn a_former_member_says_so_with_a_daemon_and_without_one() {
     let ground = Ground::new();
     let [alpha, evicted] = ground.overlay(["alpha", "evicted"]).await;
-    let invite = ground.type_in("-n alpha invite --expires 5s --for 1s --json").await.exits(0).json();
+    let invite = ground.type_in("-n alpha invite --expires 12s --for 1s --json").await.exits(0).json();
     let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     alpha.client.evict(&of("evicted")).await.unwrap();
-    let former =
-        [(evicted, "was evicted from home", "join TOKEN"), (guest, "its time is over", "grant NAME --for")];
+    let former = [
+        (evicted, "was evicted from home", "join again with a new key"),
+        (guest, "its time is over", "ask an admin to prolong it"),
+    ];
     for (mut daemon, why, way_back) in former {
         let name = daemon.name.clone();
         let run = async |line: &str| ground.type_in(&line.replace("NAME", &name)).await;
@@ -189,9 +191,7 @@ async fn a_former_member_says_so_with_a_daemon_and_without_one() {
         daemon.terminate();
         assert!(daemon.ended().await.success());
         let doctor = run("doctor --data NAME").await.exits(1);
-        // It wraps long hints.
-        let text = doctor.out.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains(why) && text.contains(way_back), "{doctor:?}");
+        assert!(doctor.out.contains(why) && doctor.out.contains(way_back), "{doctor:?}");
     }
 }
 
