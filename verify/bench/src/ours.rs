@@ -133,8 +133,8 @@ impl Overlay {
     pub async fn end(self) {
         let Overlay { daemons, hung, _dir } = self;
         drop(hung);
-        let leaving = daemons.into_iter().filter_map(Arc::into_inner).map(Handle::leave);
-        futures::future::join_all(leaving).await;
+        let stopping = daemons.into_iter().filter_map(Arc::into_inner).map(Handle::stop);
+        futures::future::join_all(stopping).await;
     }
 }
 
