@@ -152,7 +152,12 @@ pub fn patience(plan: &Plan) -> Patience {
         let bytes = 200 * plan.steps.len();
         let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
         let rest = chinwag_gossip::Config::default().rest;
-        2 * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1)) + 2 * retries + rest
+        // A host has one session at a time, so writes that are in no log spread in log2(N) rounds of sessions, as in any pairwise
+        // anti-entropy (Demers and others 1987, section 1.3).
+        let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
+        sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
+            + 2 * retries
+            + rest
     } else {
         Duration::ZERO
     };
