@@ -158,6 +158,9 @@ pub fn patience(plan: &Plan) -> Patience {
         sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
             + 2 * retries
             + rest
+    } else if plan.has_hostile_writer() {
+        // Its false promises leave replicas unsettled, which compare their cells only after this time.
+        chinwag_gossip::Config::default().rest
     } else {
         Duration::ZERO
     };

@@ -26,13 +26,14 @@ const ONCE_FAILED: [(u64, &str); 15] = [
 ];
 
 /// The same for seeds with the life of laptops.
-const ONCE_FAILED_WITH_LAPTOPS: [(u64, &str); 6] = [
+const ONCE_FAILED_WITH_LAPTOPS: [(u64, &str); 7] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest life, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped for good before it had sent the members"),
     (3408, "a guest that was down when its time ended is prolonged, and restored from its last record"),
     (3424, "a host that had slept lost its power, and its only peer decided by silence alone"),
     (3481, "a guest whose time is over is refused by all members, and declares them down"),
+    (7001693, "a hostile promise left a returning host unsettled, and its repair waits for five seconds"),
 ];
 
 #[test]
