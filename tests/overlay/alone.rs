@@ -85,7 +85,11 @@ async fn a_daemon_is_found_again_after_its_runtime_directory_was_deleted() {
 async fn a_deleted_data_directory_is_reported() {
     let ground = Ground::new();
     let mut solo = ground.start("solo").await;
-    std::fs::remove_dir_all(ground.data("solo")).unwrap();
+    // A daemon that has just started still creates files.
+    eventually("it is deleted", async || {
+        std::fs::remove_dir_all(ground.data("solo")).map_err(|e| e.to_string())
+    })
+    .await;
     eventually("the daemon is not healthy", async || {
         let told = ground.type_in("status").await;
         so(told.code == 1 && told.out.contains("the data directory was deleted"), || format!("{told:?}"))
