@@ -40,8 +40,9 @@ async fn a_member_whose_data_directory_was_deleted_joins_anew_and_gets_everythin
     fill(&[&alpha, &beta, &gamma], 0).await;
     let id = gamma.status().await.id;
 
-    // While it runs.
-    std::fs::remove_dir_all(&gamma.data).unwrap();
+    // While it runs, and so may create a file meanwhile.
+    let delete = async || std::fs::remove_dir_all(&gamma.data).map_err(|e| e.to_string());
+    eventually("it is deleted", delete).await;
     alpha.write(vec![set("meanwhile", "v")]).await.unwrap();
     assert_eq!(alpha.get("meanwhile").await, Ok(register("v")));
     gamma.kill_9();
