@@ -3,19 +3,19 @@
 //! Each function hands bytes to the very code that reads them in a running daemon, and gives back what was read in a
 //! form that needs no type of this crate: mostly written again, so that a target can compare. Nothing here is stable.
 
-use crate::discovery::packet::{self, Announcement, Message, Service};
-use crate::storage::OpenInvite;
-use crate::storage::rows::Row;
+use crate::net::mdns::packet::{self, Announcement, Message, Service};
+use crate::store::state::OpenInvite;
+use crate::store::state::rows::Row;
 use chinwag_api::{Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
 use chinwag_membership::Record;
 use std::path::Path;
 
 pub use crate::doctor::quic::is_answer as quic_answer;
-pub use crate::home::Papers;
-pub use crate::kad::disk::reread as guest_row;
-pub use crate::network::exchange::reread as admission;
-pub use crate::network::frame::frames as lane;
+pub use crate::net::kad::disk::reread as guest_row;
+pub use crate::net::transport::exchange::reread as admission;
+pub use crate::net::transport::frame::frames as lane;
+pub use crate::store::home::Papers;
 
 /// What a multicast packet says to the members of an overlay. The inner `None` is a question.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {
@@ -57,7 +57,7 @@ pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
 
 /// A row of the index of records under its place, written again.
 pub fn record_row(place: &[u8], row: &[u8]) -> Option<Vec<u8>> {
-    crate::records::read_row(place, row).ok().map(|held| held.to_row())
+    crate::store::dht::read_row(place, row).ok().map(|held| held.to_row())
 }
 
 /// The text of `overlay.toml`.
@@ -77,7 +77,7 @@ pub fn config(text: &str) -> Result<(), Failure> {
 
 /// Whether a text is a log filter.
 pub fn log_filter(text: &str) -> bool {
-    crate::log::parse(text).is_ok()
+    crate::events::log::parse(text).is_ok()
 }
 
 /// How many writes a token names, and the token of them.

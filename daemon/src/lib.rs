@@ -19,60 +19,34 @@
 //!                      └────────────────────────────┘
 //! ```
 
-mod admit;
-mod ages;
-mod amount;
-mod budgets;
 mod clock;
 pub mod config;
-mod daemon;
-mod discovery;
 pub mod doctor;
-mod driver;
-mod effect;
 mod engine;
 mod events;
 #[doc(hidden)]
 pub mod fuzzing;
-mod gauges;
-mod health;
-mod history;
-pub mod home;
-mod hook;
+mod handle;
 mod http;
-mod inviting;
-mod join;
-mod kad;
-mod latest;
-mod launch;
-mod leave;
-mod listeners;
-pub mod log;
-mod members_file;
-mod missing;
-mod names;
-mod nat;
-pub mod network;
-mod observe;
+mod net;
+mod ops;
 mod process;
-mod reaper;
-mod records;
-mod reload;
-mod service;
-pub mod snapshots;
-mod storage;
-mod unattended;
-mod unsent;
+mod store;
+mod tasks;
 
 pub use chinwag_api::{Failure, Kind as FailureKind};
 pub use chinwag_crdt::{Op, Read};
 pub use chinwag_dht::BlobHash;
 pub use chinwag_gossip::{Wait, Written};
 pub use config::{Config, DaemonArgs};
-pub use daemon::{Daemon, Handle};
-pub use driver::Ending;
-pub use listeners::{Missed, Reader, Told};
+pub use engine::driver::Ending;
+pub use events::listeners::{Missed, Reader, Told};
+pub use events::log;
+pub use handle::{Daemon, Handle};
+pub use net::transport;
+pub use ops::snapshots;
 pub use process::{command, failure_in_log, found, log_file, main, name_at, run};
+pub use store::home;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -274,11 +274,11 @@ fn the_lists_of_the_book_are_complete() {
         }
     }
     missing("events", events, "docs/src/operating/watching.md", 35);
-    let config = read("daemon/src/config.rs");
+    let config = read("daemon/src/config/mod.rs");
     let file = config.split("struct File {").nth(1).and_then(|rest| rest.split("\n}").next()).unwrap();
     missing("settings", all(file, r"(\w+): Option<"), "docs/src/operating/running.md", 5);
     missing("variables", all(&config, r#"env = "(\w+)""#), "docs/src/operating/running.md", 5);
-    let homes = read("daemon/src/home.rs");
+    let homes = read("daemon/src/store/home.rs");
     missing("files", all(&homes, r"//! \| `([\w.]+)` \|"), "docs/src/operating/running.md", 7);
     // Kinds of errors, each in a row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {

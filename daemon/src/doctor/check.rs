@@ -1,10 +1,10 @@
 //! `chinwag check`: verifies the store of the replicated state, and the records of the DHT.
 
-use crate::driver::Live;
-use crate::home::Home;
-use crate::records::{self, ExaminedRecords};
-use crate::snapshots;
-use crate::storage::{self, Examined};
+use crate::engine::driver::Live;
+use crate::ops::snapshots;
+use crate::store::dht::{self, ExaminedRecords};
+use crate::store::home::Home;
+use crate::store::state::{self, Examined};
 use chinwag_api::{Check, CheckedRecords, CheckedStore, Failure, Finding, Verdict};
 use std::path::Path;
 
@@ -22,7 +22,7 @@ const START_OVER: &str = "if other members have all writes (chinwag members: BEH
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
 pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
-    crate::home::check_utf8(dir)?;
+    crate::store::home::check_utf8(dir)?;
     if !dir.is_dir() {
         let kind = chinwag_api::Kind::BadRequest;
         return Err(Failure::new(kind, format!("there is no data directory {}", dir.display()))

@@ -4,7 +4,7 @@
 //! majority does.
 
 use super::span;
-use crate::network::Difference;
+use crate::net::transport::Difference;
 use chinwag_api::{Finding, Verdict};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;

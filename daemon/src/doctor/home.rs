@@ -2,7 +2,7 @@
 
 use super::{databases, size, span};
 use crate::config::{Config, DaemonArgs};
-use crate::home::{Home, Papers};
+use crate::store::home::{Home, Papers};
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{NodeId, OverlayId};
 use std::fs::{self, OpenOptions};
@@ -72,10 +72,10 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
     }
     match home.papers() {
         Ok(Some(papers)) => {
-            let excluded = crate::admit::stored_exclusion(&home).map(|why| of_failure("grant", &why));
+            let excluded = crate::engine::admit::stored_exclusion(&home).map(|why| of_failure("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&papers, id))));
             findings.push(root(&home, papers.overlay()));
-            let members = crate::members_file::read(&home.members_path(), papers.overlay());
+            let members = crate::store::members::read(&home.members_path(), papers.overlay());
             findings.extend(members.err().map(|failure| of_failure("members", &failure)));
         }
         Ok(None) => findings.push(

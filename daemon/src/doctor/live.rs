@@ -2,15 +2,15 @@
 
 use super::{clocks, quic, span};
 use crate::clock;
-use crate::daemon::Shared;
-use crate::discovery::{Lan, LanLink};
-use crate::gauges::Gauges;
-use crate::health;
+use crate::engine::gauges::Gauges;
+use crate::handle::Shared;
 use crate::http::members::{OFFLINE, silence};
 use crate::http::read::Seen;
-use crate::join::places;
 use crate::lock;
-use crate::nat::Report;
+use crate::net::nat::Report;
+use crate::ops::join::places;
+use crate::tasks::discovery::{Lan, LanLink};
+use crate::tasks::health;
 use chinwag_api::{Failure, Finding, Problem, Verdict};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;

@@ -4,7 +4,7 @@
 //! the latest events on its own, and those from `info` up also in a file with one JSON object a line. The file is never synced,
 //! and the daemon works without it.
 
-use crate::listeners::Told;
+use crate::events::listeners::Told;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;

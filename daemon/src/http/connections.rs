@@ -2,7 +2,7 @@
 
 use super::Refused;
 use crate::events::EventLog;
-use crate::observe::Row;
+use crate::events::observe::Row;
 use axum::Router;
 use axum::http::header;
 use axum::response::IntoResponse;

@@ -2,8 +2,8 @@
 
 use super::{Answered, Daemon, Reply, parse_query};
 use crate::clock;
-use crate::driver::Command;
-use crate::observe::Observer;
+use crate::engine::driver::Command;
+use crate::events::observe::Observer;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;

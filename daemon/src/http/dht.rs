@@ -4,7 +4,7 @@ use super::read::{content, nearest, parse_key};
 use super::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
-use crate::observe::Observer;
+use crate::events::observe::Observer;
 use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};

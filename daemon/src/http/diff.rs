@@ -2,7 +2,7 @@
 
 use super::members::meant;
 use super::{Answered, Daemon, Reply, Segment};
-use crate::observe::Observer;
+use crate::events::observe::Observer;
 use axum::extract::State;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;

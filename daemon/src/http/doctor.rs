@@ -1,9 +1,9 @@
 //! Examining the daemon, its home and its surroundings.
 
 use super::{Answered, Daemon, Reply};
-use crate::daemon::Shared;
 use crate::doctor::{examine_home, examine_machine, live};
-use crate::health::CHECK_DISK;
+use crate::handle::Shared;
+use crate::tasks::health::CHECK_DISK;
 use axum::extract::State;
 use chinwag_api::{Doctor, Failure, Finding, Kind};
 use std::time::Duration;

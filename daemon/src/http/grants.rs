@@ -3,12 +3,12 @@
 use super::members::{Named, named};
 use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
-use crate::driver::Command;
 use crate::engine::Engine;
-use crate::home::Papers;
-use crate::names;
-use crate::network::admission::Admission;
-use crate::observe::Observer;
+use crate::engine::driver::Command;
+use crate::events::names;
+use crate::events::observe::Observer;
+use crate::net::transport::admission::Admission;
+use crate::store::home::Papers;
 use axum::extract::State;
 use chinwag_api::{EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{

@@ -1,7 +1,7 @@
 //! The recorded states of the members, and the latest changes.
 
 use super::{Answered, Daemon, Reply, parse_query};
-use crate::observe::Observer;
+use crate::events::observe::Observer;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{History, HistoryMember, HistoryQuery, WholeHistory, Writes, WritesQuery};

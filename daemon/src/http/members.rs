@@ -4,9 +4,9 @@ use super::read::standings;
 use super::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
-use crate::names;
-use crate::network::Path;
-use crate::observe::Observer;
+use crate::events::names;
+use crate::events::observe::Observer;
+use crate::net::transport::Path;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{

@@ -26,8 +26,8 @@ pub(crate) use read::{cell_of, content, page};
 pub(crate) use room::Room;
 pub(crate) use write::{commit, write_failure};
 
-use crate::daemon::Shared;
-use crate::observe::Row;
+use crate::events::observe::Row;
+use crate::handle::Shared;
 use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::request::Parts;

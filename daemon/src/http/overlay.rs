@@ -4,17 +4,17 @@ use super::grants::check_end;
 use super::read::{overlay, seen};
 use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
-use crate::daemon::{OwnStore, Shared};
-use crate::driver::{Ending, Stopped};
-use crate::home::Papers;
-use crate::inviting::addresses_to_print;
-use crate::join::{JOIN_WITHIN, ask, find_inviter, has_keys, is_foreign};
-use crate::network::Redeemed;
-use crate::network::admission::Admission;
-use crate::observe::Observer;
-use crate::service;
-use crate::storage::Offer;
-use crate::unsent::OwnWrites;
+use crate::engine::driver::{Ending, Stopped};
+use crate::events::observe::Observer;
+use crate::handle::{OwnStore, Shared};
+use crate::net::transport::Redeemed;
+use crate::net::transport::admission::Admission;
+use crate::ops::inviting::addresses_to_print;
+use crate::ops::join::{JOIN_WITHIN, ask, find_inviter, has_keys, is_foreign};
+use crate::ops::unsent::OwnWrites;
+use crate::process::service;
+use crate::store::home::Papers;
+use crate::store::state::Offer;
 use axum::extract::State;
 use chinwag_api::{
     Failure, HandOver, InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Kind,
@@ -257,11 +257,11 @@ async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
 
 pub(super) async fn leave(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {
     let LeaveRequest { force } = parse(&body)?;
-    Ok(Reply(crate::leave::leave(&daemon, force, None).await?))
+    Ok(Reply(crate::ops::leave::leave(&daemon, force, None).await?))
 }
 
 pub(super) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
-    Ok(Reply(crate::leave::hand_over(&*daemon.running().await?).await?))
+    Ok(Reply(crate::ops::leave::hand_over(&*daemon.running().await?).await?))
 }
 
 pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {

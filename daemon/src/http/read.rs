@@ -3,13 +3,13 @@
 use super::members::{OFFLINE, silence};
 use super::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::clock;
-use crate::daemon::Shared;
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
-use crate::health;
-use crate::nat::Report;
-use crate::network::admission::Admission;
-use crate::observe::{Observer, cell_kind, dot_text};
+use crate::events::observe::{Observer, cell_kind, dot_text};
+use crate::handle::Shared;
+use crate::net::nat::Report;
+use crate::net::transport::admission::Admission;
+use crate::tasks::health;
 use axum::extract::State;
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -83,7 +83,7 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
         dht: Some(seen.dht),
         addresses: daemon.addresses(),
         reach: report.reachability(),
-        door: engine.open_door.as_ref().map(crate::kad::Door::status),
+        door: engine.open_door.as_ref().map(crate::net::kad::Door::status),
         socket: daemon.socket(),
         data: daemon.home.dir().to_owned(),
     }))
@@ -458,7 +458,7 @@ const TOKEN_BYTES_MAX: usize = 64;
 pub(crate) fn token(dots: &[Dot]) -> Token {
     let named =
         dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
-    Token(crate::home::hex(&chinwag_base::codec::encode(&named)))
+    Token(crate::store::home::hex(&chinwag_base::codec::encode(&named)))
 }
 
 /// What a token names: a replica and its first and last dot.
@@ -467,7 +467,7 @@ type Named = (ReplicaId, u64, u64);
 /// What a token, or several with commas between them, names.
 fn named_by(tokens: &Token) -> Result<Vec<Named>, Failure> {
     let named = |token: &str| {
-        let bytes = crate::home::unhex(token)?;
+        let bytes = crate::store::home::unhex(token)?;
         let named = chinwag_base::codec::decode::<TOKEN_BYTES_MAX, Option<Named>>(&bytes).ok()?;
         let is_sound = |(_, first, last): &Named| *first <= *last && last - first <= BATCH_OPS_MAX as u64;
         named.is_none_or(|named| is_sound(&named)).then_some(named)

@@ -4,7 +4,7 @@
 //! clients that wait hold what they have already.
 
 use super::Refused;
-use crate::daemon::Shared;
+use crate::handle::Shared;
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};

@@ -2,8 +2,8 @@
 
 use super::{Answered, Daemon, Reply, parse_query};
 use crate::doctor::check_running;
-use crate::driver::Command;
-use crate::snapshots;
+use crate::engine::driver::Command;
+use crate::ops::snapshots;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{Check, CheckQuery, Compacted, Failure, Kind, SnapshotTaken};
@@ -40,7 +40,7 @@ pub(super) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
             .because(why)
             .hint("try again in a moment; if the disk is full, free space first")
     })?;
-    let look = move |node: &chinwag_node::Node, observer: &crate::observe::Observer, _| {
+    let look = move |node: &chinwag_node::Node, observer: &crate::events::observe::Observer, _| {
         let replica = node.gossip().replica();
         Compacted {
             before_bytes: compacted.before,

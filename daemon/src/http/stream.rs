@@ -1,13 +1,13 @@
 //! Changes and events as they happen: server-sent events.
 //!
 //! A stream is made frame by frame, when the connection has room for the next one. Changes and events are frames that all
-//! clients share ([`crate::listeners`]). So a client that does not read makes the daemon hold a few frames and no more.
+//! clients share ([`crate::events::listeners`]). So a client that does not read makes the daemon hold a few frames and no more.
 
 use super::read::{parse_pattern, shown};
 use super::room::held;
 use super::{Daemon, Refused, parse_query};
-use crate::daemon::Shared;
-use crate::listeners::{Missed, Reader, encode};
+use crate::events::listeners::{Missed, Reader, encode};
+use crate::handle::Shared;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri, header};

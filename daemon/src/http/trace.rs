@@ -2,7 +2,7 @@
 
 use super::read::{bad_path, in_command, parse_field};
 use super::{Answered, Daemon, Reply};
-use crate::observe::{Observer, arrival, dot_text};
+use crate::events::observe::{Observer, arrival, dot_text};
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath, paths};

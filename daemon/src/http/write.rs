@@ -5,7 +5,7 @@ use super::read::{in_command, nearest, parse_field, some_keys, token};
 use super::{Daemon, Refused, Reply, Text, offload};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
-use crate::observe::{Observer, cell_kind};
+use crate::events::observe::{Observer, cell_kind};
 use axum::extract::State;
 use axum::http::StatusCode;
 use chinwag_api::{

@@ -1,4 +1,4 @@
-//! Connections through a member. `daemon/src/network/tests/relays.rs` has strangers, limits and the rate without delay.
+//! Connections through a member. `daemon/src/net/transport/tests/relays.rs` has strangers, limits and the rate without delay.
 
 use super::testbed::Site::{Easy, Hard, Hotel, Server};
 use super::testbed::{Host, Internet};

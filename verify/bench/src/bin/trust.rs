@@ -14,7 +14,7 @@ use chinwag_bench::state::material::{self, Material};
 use chinwag_bench::{cost, load, ours};
 use chinwag_crdt::Signer;
 use chinwag_daemon::config::JoinBy;
-use chinwag_daemon::network::Network;
+use chinwag_daemon::transport::Network;
 use chinwag_daemon::{Config, Daemon, Handle, Wait};
 use chinwag_gossip::Message;
 use chinwag_node::wire::{self, Frame};
@@ -237,7 +237,7 @@ async fn repeat(network: Network, to: NodeId, message: Message) {
     let frame = Frame::Gossip(message);
     let bytes = wire::encode(&frame);
     let mut ticks = tokio::time::interval(MS);
-    let lost = Err(chinwag_daemon::network::SendError::NotConnected);
+    let lost = Err(chinwag_daemon::transport::SendError::NotConnected);
     while (0..64).all(|_| network.send(to, lane, frame.slot(), bytes.clone()) != lost) {
         ticks.tick().await;
     }

@@ -1,0 +1,160 @@
+//! The daemon's admission decisions: verifies grants, refuses evicted nodes, and redeems invites.
+
+use crate::clock;
+use crate::events::EventLog;
+use crate::events::observe::Row;
+use crate::lock;
+use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use crate::store::home::{Home, Papers};
+use crate::store::members;
+use crate::store::state::{Offer, Redeemed, Shown, Storage};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{
+    Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
+};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::sync::{Arc, Mutex};
+
+/// Admission to the overlay that this daemon belongs to. Clones share the roll.
+#[derive(Clone)]
+pub(crate) struct Door {
+    keypair: Keypair,
+    /// This node's grant as it was issued.
+    grant: Grant,
+    roll: Arc<Mutex<Roll>>,
+    storage: Storage,
+    log: EventLog,
+}
+
+impl Door {
+    pub(crate) fn new(
+        keypair: Keypair,
+        grant: Grant,
+        notices: &[Arc<Notice>],
+        storage: Storage,
+        log: EventLog,
+    ) -> Self {
+        let roll = Arc::new(Mutex::new(Roll::recovered(grant.overlay(), notices)));
+        Door { keypair, grant, roll, storage, log }
+    }
+
+    /// Decides by this roll from now on.
+    pub(crate) fn follow(&self, roll: Roll) {
+        *lock(&self.roll) = roll;
+    }
+
+    /// Whether this node, whose papers these are, is still a member. See [`check_member`].
+    pub(crate) fn check_member(&self, papers: &Papers) -> Result<(), Failure> {
+        check_member(&lock(&self.roll), papers, self.now())
+    }
+
+    /// A copy of the roll.
+    pub(crate) fn roll(&self) -> Roll {
+        lock(&self.roll).clone()
+    }
+
+    /// Signs a grant for `node`.
+    ///
+    /// # Errors
+    /// If this node is not an admin, or may not appoint further ones.
+    pub(crate) fn issue(
+        &self,
+        node: NodeId,
+        role: Role,
+        until: Option<WallTime>,
+    ) -> Result<Grant, GrantError> {
+        Grant::by_admin(&self.keypair, &self.grant(), node, role, until)
+    }
+}
+
+/// Whether the node with these papers is a member at `now`.
+///
+/// # Errors
+/// Why it is not. The last hint is the way back.
+fn check_member(roll: &Roll, papers: &Papers, now: WallTime) -> Result<(), Failure> {
+    const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
+    let (overlay, refused) = (&papers.name, |message: String| Failure::new(Kind::NotMember, message));
+    Err(match roll.rights(&papers.grant, now) {
+        Ok(_) => return Ok(()),
+        Err(Exclusion::Ended(_)) => {
+            refused(format!("this node was a guest of {overlay}, and its time is over"))
+                .hint("ask an admin to prolong it: chinwag grant NAME --for 30d")
+        }
+        Err(Exclusion::Removed(_)) if roll.leave(&papers.grant.node()).is_some() => {
+            refused(format!("this node has left {overlay}")).hint(JOIN_AGAIN)
+        }
+        Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
+            .because("it receives no writes any more, and no member accepts its own")
+            .hint("chinwag grants    shows who did it, and when")
+            .hint("chinwag export    prints the keys that are stored here")
+            .hint(JOIN_AGAIN),
+    })
+}
+
+/// Why the node of a data directory is no longer a member, by its members file. It needs no daemon. `None` also if a file can't be
+/// read: a start and `chinwag doctor` report that.
+pub(crate) fn stored_exclusion(home: &Home) -> Option<Failure> {
+    let papers = home.papers().ok()??;
+    let stored = members_file::read(&home.members_path(), papers.overlay()).ok()??;
+    check_member(&Roll::recovered(papers.overlay(), &stored.notices), &papers, clock::wall()).err()
+}
+
+impl Admission for Door {
+    fn overlay(&self) -> OverlayId {
+        self.grant.overlay()
+    }
+
+    fn grant(&self) -> Grant {
+        lock(&self.roll).rights(&self.grant, self.now()).unwrap_or(&self.grant).clone()
+    }
+
+    fn now(&self) -> WallTime {
+        clock::wall()
+    }
+
+    fn eviction(&self, shown: &Grant) -> Option<Box<Eviction>> {
+        lock(&self.roll).grant(shown).err().cloned().map(Box::new)
+    }
+
+    fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
+        let proof = match proof {
+            Proof::Grant(grant) => {
+                let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
+                let admitted = admitted.and_then(|_| match lock(&self.roll).rights(&grant, self.now()) {
+                    Ok(_) => Ok(Admitted::Member(Box::new(grant.clone()))),
+                    Err(Exclusion::Removed(_)) => Err(RefusalReason::Revoked),
+                    Err(Exclusion::Ended(_)) => Err(RefusalReason::Expired),
+                });
+                return std::future::ready(admitted).boxed();
+            }
+            Proof::Invite(proof) => proof,
+        };
+        let door = self.clone();
+        let shown = Shown { proof, joiner: peer, inviter: self.keypair.id() };
+        async move {
+            if lock(&door.roll).eviction(&peer).is_some() {
+                return Err(RefusalReason::Revoked);
+            }
+            // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a
+            // second key use it.
+            let redeemed = door.storage.redeem(shown, door.now()).await.map_err(|why| {
+                door.log.emit(Row::new(Level::Error, "storage.failed").with("why", why));
+                RefusalReason::Busy
+            })?;
+            match redeemed {
+                Redeemed::Admitted(Offer { role, for_ms }, end, proof) => {
+                    // From the invite's end on: a guest that redeems it again gains nothing.
+                    let until = for_ms.map(|ms| end.plus_ms(ms));
+                    let grant = door.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
+                    Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))
+                }
+                Redeemed::Unknown => Err(RefusalReason::InviteUnknown),
+                Redeemed::Expired => Err(RefusalReason::InviteExpired),
+                Redeemed::Used => Err(RefusalReason::InviteUsed),
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,630 @@
+//! A running node: store, network and driver, for one overlay or for none.
+//!
+//! A daemon that joins an overlay stops one engine and starts another on the same home, while its API stays.
+
+pub(crate) mod admit;
+pub(crate) mod budgets;
+pub(crate) mod driver;
+pub(crate) mod gauges;
+pub(crate) mod shelf;
+
+use crate::clock;
+use crate::config::{Config, Listen, PORT, ProfileName};
+use crate::doctor::span;
+use crate::engine::admit::Door;
+use crate::engine::driver::{Command, Driver, Ending, Stopped, Turn};
+use crate::engine::gauges::Gauges;
+use crate::engine::shelf::OverlayShelf;
+use crate::events::EventLog;
+use crate::events::history::{History, Recorder};
+use crate::events::observe::{Observer, Row};
+use crate::lock;
+use crate::net::kad::{self, Records, Teller};
+use crate::net::nat::{Exposure, Mapper};
+use crate::net::transport::{self, Clocks, Network, NetworkConfig, NetworkError};
+use crate::store::ages::AgesFile;
+use crate::store::dht::{self, RecordStorage};
+use crate::store::home::{Home, Papers};
+use crate::store::members::{self, MembersWriter};
+use crate::store::state::{self, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
+use crate::tasks::health::{CHECK_DISK, Progress, Trouble};
+use crate::tasks::meeting::Meeting;
+use chinwag_api::event::Level;
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::address::Transport;
+use chinwag_base::invite::Secret;
+use chinwag_base::limits::API_QUEUE_MAX;
+use chinwag_base::{Address, Generation, Grant, Keypair, Moment, Name, NodeId, RequestId, Role, WallTime};
+use chinwag_crdt::Verifier;
+use chinwag_dht::BlobHash;
+use chinwag_gossip::Gossip;
+use chinwag_membership::StoredMembers;
+use chinwag_node::{Input, Node, Reply};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// Cells are requested again within seconds. If none has been refused for so long, the cause is gone.
+const UNSAVED_FOR: Duration = Duration::from_secs(60);
+
+/// How often the node is asked whether its roll is durable.
+const STORED_POLL: Duration = Duration::from_millis(2);
+
+/// A node that can't save what whole cells replace takes none, and stays behind.
+fn unsaved(at: Moment, why: String, now: Moment) -> Option<Trouble> {
+    let message = format!("this node can't catch up with other members: {why}");
+    let trouble = Trouble::new("storage", message, "move replaced-*.jsonl elsewhere");
+    (now.since(at) < UNSAVED_FOR).then_some(trouble)
+}
+
+/// A newcomer has the member list within a few round trips. Without it, every count is too low.
+fn partial_members(lasted: Duration) -> Option<Trouble> {
+    const USUAL: Duration = Duration::from_secs(15);
+    let message = "the list of members is incomplete: counts are too low, and no wait is met";
+    (lasted >= USUAL).then(|| Trouble::new("members", message, "start another member, which sends the list"))
+}
+
+/// A running node.
+pub(crate) struct Engine {
+    /// The key.
+    pub(crate) keypair: Keypair,
+    /// The overlay's papers; `None` for a node on its own.
+    pub(crate) papers: Option<Papers>,
+    /// Its admission decisions, and the roll behind them.
+    pub(crate) door: Door,
+    /// This process life.
+    pub(crate) generation: Generation,
+    gauges: Arc<Mutex<Gauges>>,
+    /// How the driver's task gets on.
+    driving: Progress,
+    pub(crate) network: Option<Network>,
+    /// What the other members' clocks said.
+    pub(crate) clocks: Clocks,
+    pub(crate) storage: Storage,
+    pub(crate) records: RecordStorage,
+    commands: mpsc::Sender<Command>,
+    stopped: watch::Receiver<Option<Stopped>>,
+    /// The threads that write and read the disk.
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// The door for programs outside the overlay, if it is open.
+    pub(crate) open_door: Option<kad::Door>,
+}
+
+/// Why a request had no answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// Too many requests wait.
+    Busy,
+    /// The node is stopping.
+    Stopping,
+}
+
+impl Engine {
+    /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
+    /// its replicated state too, so no client sees it without.
+    pub(crate) async fn start(
+        home: &Home,
+        config: &Config,
+        name: &Name,
+        seed: Option<(NodeId, Vec<Address>)>,
+        log: EventLog,
+        history: History,
+        addresses: watch::Sender<Vec<Address>>,
+    ) -> Result<Self, Failure> {
+        let keypair = home.keypair(clock::entropy)?;
+        let papers = home.papers()?;
+        if let Some(papers) = &papers {
+            check_grant(papers, keypair.id())?;
+        }
+        // A node that has just joined has no databases as a member yet.
+        let missing = crate::store::missing::at_start(home, papers.is_some() && seed.is_none());
+        let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
+        let Opened { store, generation } = opened;
+        let held = records::open(&home.records_path())?;
+
+        let mut observer = Observer::new(keypair.id(), name.clone(), log.clone(), config.log_private);
+        let members = match &papers {
+            Some(papers) => stored_members(home, papers, &mut observer)?,
+            None => StoredMembers::default(),
+        };
+        for (path, why) in missing {
+            let row = Row::new(Level::Warn, "store.missing").with("path", path.display().to_string());
+            observer.tell(clock::wall(), row.with("why", why), None);
+        }
+        for row in quarantined(&held.bad_rows) {
+            observer.tell(clock::wall(), row, None);
+        }
+
+        let (report, stored) = mpsc::unbounded_channel();
+        let (storage, jobs) = Storage::new(report);
+        let (report, records_stored) = mpsc::unbounded_channel();
+        let (records, record_threads) = RecordStorage::start(held.store, report).map_err(no_thread)?;
+        let grant = papers.as_ref().map(|papers| papers.grant.clone());
+        // Without an overlay, a node is its own root and the only member.
+        let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
+        let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
+        let served = Records {
+            shelf: Arc::new(OverlayShelf::new(records.reader(), &commands)),
+            tell: teller(&commands),
+        };
+        let open_door = match &papers {
+            Some(_) => open(home, config, &served).await?,
+            None => {
+                if !config.open.is_empty() {
+                    let why = "this daemon belongs to no overlay yet; the door opens when it does";
+                    observer.tell(clock::wall(), Row::new(Level::Info, "door.waits").with("why", why), None);
+                }
+                None
+            }
+        };
+        let verifier = Verifier::default();
+        let door = Door::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
+        let network = match &papers {
+            Some(_) => Some(listen(home, config, &keypair, &door, served, &verifier).await?),
+            // Without an overlay there are no members that could connect.
+            None => None,
+        };
+
+        let (ages_file, ages) = AgesFile::open(home.ages_path(), clock::now());
+        let (node, build) = {
+            let state = chinwag_gossip::Recovered::default();
+            let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
+            node(config, &keypair, grant, name, generation, recovered, verifier)
+        };
+        observer.start(clock::now(), node.membership());
+        let gauges = Arc::new(Mutex::new(Gauges::default()));
+        lock(&gauges).exposure =
+            Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());
+        let maps_ports = network.is_some() && config.port_mapping && !config.lab;
+        let mapper = maps_ports.then(|| Mapper::start(gauges.clone(), teller(&commands)));
+        if let Some(place) = &config.meet {
+            Meeting::start(place.clone(), keypair.clone(), gauges.clone(), &commands);
+        }
+        let (network, inbox) = network.unzip();
+        let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
+        let driving = Progress::default();
+        let driver = Driver {
+            node,
+            network: network.clone().zip(inbox),
+            mapper,
+            storage: storage.clone(),
+            members: papers
+                .as_ref()
+                .map(|papers| MembersWriter::start(home.members_path(), papers.overlay())),
+            door: door.clone(),
+            stored,
+            records: records.clone(),
+            records_stored,
+            commands: queue,
+            observer,
+            ages: ages_file,
+            recorder: Recorder::new(history, clock::now()),
+            gauges: gauges.clone(),
+            progress: driving.clone(),
+            addresses,
+            turn: Turn::default(),
+        };
+        let (tell, stopped) = watch::channel(None);
+        tokio::spawn(async move {
+            let how = driver.run().await;
+            let _ = tell.send(Some(how));
+        });
+        let engine = Engine {
+            keypair,
+            papers,
+            door,
+            generation,
+            gauges,
+            driving,
+            network,
+            clocks,
+            storage,
+            records,
+            commands,
+            stopped,
+            threads: Mutex::new(record_threads.into_iter().collect()),
+            open_door,
+        };
+        if let Some((peer, addresses)) = seed {
+            engine.seed(peer, addresses);
+        }
+        if let Err(failure) = engine.recover(store, jobs, build).await {
+            engine.end(Ending::Stop).await;
+            return Err(failure);
+        }
+        Ok(engine)
+    }
+
+    /// Reads the replicated state, passes it to the running node, and starts the writer thread.
+    async fn recover(
+        &self,
+        mut store: Store,
+        jobs: Jobs,
+        build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
+    ) -> Result<(), Failure> {
+        let load = move || store.load().map(|(state, bad_rows)| (store, Box::new(build(state)), bad_rows));
+        let (store, gossip, bad_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
+            Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
+        })??;
+        lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
+        let rows = quarantined(&bad_rows).collect();
+        // A driver that has stopped meanwhile reports that itself.
+        let _ = self.commands.send(Command::Recover(gossip, rows)).await;
+        Ok(())
+    }
+
+    /// Passes a request to the node, and waits for its reply.
+    pub(crate) async fn call<I: Into<Input>>(
+        &self,
+        ask: impl FnOnce(RequestId) -> I + Send + 'static,
+    ) -> Result<Reply, Unanswered> {
+        self.ask(|reply| Command::Call(Box::new(move |request| ask(request).into()), reply)).await
+    }
+
+    /// Sends a command of the driver that has an answer, and waits for it.
+    pub(crate) async fn ask<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command,
+    ) -> Result<T, Unanswered> {
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply))?;
+        answer.await.map_err(|_| Unanswered::Stopping)
+    }
+
+    /// Looks at the node. `look` runs on the driver's task: it must be quick.
+    pub(crate) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Node, &Observer, Moment) -> T + Send + 'static,
+    ) -> Result<T, Unanswered> {
+        self.ask(|reply| {
+            Command::Look(Box::new(move |node, observer, now| {
+                let _ = reply.send(look(node, observer, now));
+            }))
+        })
+        .await
+    }
+
+    /// Stores an invite. Its secret may be given away afterwards.
+    pub(crate) async fn add_invite(
+        &self,
+        secret: Secret,
+        offer: Offer,
+        uses: u32,
+        not_after: WallTime,
+    ) -> Result<bool, String> {
+        let invite = OpenInvite { offer, created: clock::wall(), not_after, uses, bound: Vec::new() };
+        self.storage.add_invite(secret, invite, clock::wall()).await
+    }
+
+    /// Waits until the roll is durable, and the invites have ended that an eviction in it ends.
+    ///
+    /// # Errors
+    /// Why the disk refuses. The write is retried.
+    pub(crate) async fn store_roll(&self) -> Result<(), String> {
+        let is_stored = || self.look(|node, _, _| node.membership().is_stored());
+        while !is_stored().await.map_err(|why| Failure::from(why).message)? {
+            if let Some(why) = lock(&self.gauges).members_fault.clone() {
+                return Err(why);
+            }
+            tokio::time::sleep(STORED_POLL).await;
+        }
+        self.storage.flush_invites().await
+    }
+
+    /// Walks to a blob by Kademlia.
+    pub(crate) async fn find_blob(&self, hash: BlobHash) -> Option<Vec<u8>> {
+        self.network.as_ref()?.find_blob(hash).await
+    }
+
+    /// Cuts off these members, and no others.
+    pub(crate) fn cut(&self, members: BTreeSet<NodeId>) {
+        if let Some(network) = &self.network {
+            network.cut(members);
+        }
+    }
+
+    /// Dials a peer at these addresses.
+    pub(crate) fn seed(&self, peer: NodeId, addresses: Vec<Address>) {
+        // A full queue: discovery comes again in a few seconds.
+        let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
+    }
+
+    /// Traffic, addresses and faults, as they are now.
+    pub(crate) fn gauges(&self) -> Gauges {
+        lock(&self.gauges).clone()
+    }
+
+    /// Whether this node still belongs to its overlay.
+    ///
+    /// # Errors
+    /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
+    pub(crate) fn is_member(&self) -> Result<(), Failure> {
+        let Some(papers) = &self.papers else { return Ok(()) };
+        self.door.check_member(papers)
+    }
+
+    /// What keeps this node from its work: failures, and steps that do not end.
+    pub(crate) fn troubles(&self) -> Vec<Trouble> {
+        let gauges = self.gauges();
+        let refused = |kind, what: &str, why: Option<String>| {
+            let hint = "free space on the disk; the daemon needs no restart";
+            why.map(|why| Trouble::new(kind, format!("{what} are refused: {why}"), hint))
+        };
+        let stuck = |kind, what: &str, progress: &Progress, hint: &str| {
+            let lasted = progress.stuck()?;
+            Some(Trouble::new(kind, format!("{what} for {}", span(lasted)), hint).stuck())
+        };
+        let evicted = self
+            .is_member()
+            .err()
+            .map(|why| Trouble::new("evicted", why.message, why.tries.last().map_or("", String::as_str)));
+        let [writing, reading] = self.records.progress();
+        let restart = "restart the daemon, and report this with its log";
+        [
+            evicted,
+            stuck("storage", "the disk has not finished a write", self.storage.progress(), CHECK_DISK),
+            refused("storage", "writes", gauges.storage_fault),
+            gauges.unsaved.and_then(|(at, why)| unsaved(at, why, clock::now())),
+            stuck("records", "the disk has not finished a write of DHT records", writing, CHECK_DISK),
+            stuck("records", "the disk has not finished a read of DHT records", reading, CHECK_DISK),
+            refused("storage", "changes of the member list", gauges.members_fault),
+            refused("records", "DHT records", gauges.records_fault),
+            gauges.members_partial_since.and_then(|since| partial_members(clock::now().since(since))),
+            crate::tasks::health::sync_stuck(&gauges.stuck_peers),
+            stuck("node", "the task that owns the node has not run", &self.driving, restart),
+            self.network.as_ref().and_then(|network| {
+                let what = "the task that owns the connections has not run";
+                stuck("network", what, network.progress(), restart)
+            }),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
+    }
+
+    /// Whether the node answers. One that hangs would keep a client waiting for ever.
+    ///
+    /// # Errors
+    /// For how long it has not run.
+    pub(crate) fn answers(&self) -> Result<(), Failure> {
+        let Some(lasted) = self.driving.stuck() else { return Ok(()) };
+        let message = format!("the task that owns the node has not run for {}", span(lasted));
+        Err(Failure::new(Kind::Timeout, message).hint("restart the daemon, and report this with its log"))
+    }
+
+    /// Ends the node and returns when the store is closed.
+    pub(crate) async fn end(&self, ending: Ending) -> Stopped {
+        if let Some(door) = &self.open_door {
+            door.close().await;
+        }
+        let _ = self.commands.send(Command::End(ending)).await;
+        let how = self.stopped().await;
+        // The driver has done so already, unless it panicked.
+        self.storage.close();
+        self.records.close();
+        let threads = std::mem::take(&mut *lock(&self.threads));
+        let _ = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|t| drop(t.join()))).await;
+        how
+    }
+
+    /// Becomes `Some` when the node has stopped.
+    pub(crate) fn watch_stopped(&self) -> watch::Receiver<Option<Stopped>> {
+        self.stopped.clone()
+    }
+
+    /// Whether the node has stopped.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.stopped.borrow().is_some()
+    }
+
+    async fn stopped(&self) -> Stopped {
+        let mut stopped = self.stopped.clone();
+        let how = stopped.wait_for(Option::is_some).await.map(|how| how.clone());
+        how.ok().flatten().unwrap_or_else(|| Stopped::Failed("the driver task panicked".into()))
+    }
+
+    /// Sends a command of the driver that has no answer.
+    pub(crate) fn send(&self, command: Command) -> Result<(), Unanswered> {
+        self.commands.try_send(command).map_err(|e| match e {
+            mpsc::error::TrySendError::Full(_) => Unanswered::Busy,
+            mpsc::error::TrySendError::Closed(_) => Unanswered::Stopping,
+        })
+    }
+}
+
+/// Reads the members file, or creates it at the first start in an overlay.
+fn stored_members(home: &Home, papers: &Papers, observer: &mut Observer) -> Result<StoredMembers, Failure> {
+    let path = home.members_path();
+    if let Some(members) = members_file::read(&path, papers.overlay())? {
+        return Ok(members);
+    }
+    let is_lost = !path.exists() && home.last_port().is_some();
+    if is_lost {
+        let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
+        let row = Row::new(Level::Warn, "members.missing").with("path", path.display().to_string());
+        observer.tell(clock::wall(), row.with("why", why), None);
+    }
+    let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
+    members_file::write(&path, papers.overlay(), &members).map_err(|e| {
+        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
+    })?;
+    Ok(members)
+}
+
+fn no_thread(error: std::io::Error) -> Failure {
+    Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
+}
+
+/// One event for each run of rows with the same damage: a lost journal has thousands.
+fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = Row> {
+    bad_rows.chunk_by(BadRow::eq).map(|same| {
+        let row = Row::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
+        row.with("rows", same.len()).with("why", same[0].why.as_str())
+    })
+}
+
+fn check_grant(papers: &Papers, id: NodeId) -> Result<(), Failure> {
+    papers.grant.verify(papers.overlay(), id).map(|_| ()).map_err(|e| {
+        let failure = Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", papers.name));
+        failure.because(e.to_string()).hint(
+            "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
+        )
+    })
+}
+
+fn node(
+    config: &Config,
+    keypair: &Keypair,
+    grant: Grant,
+    name: &Name,
+    generation: Generation,
+    recovered: chinwag_node::Recovered,
+    verifier: Verifier,
+) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
+    let mut membership = chinwag_membership::Config::new(grant.overlay());
+    membership.profile = match config.profile {
+        ProfileName::Fast => chinwag_membership::Profile::Fast,
+        ProfileName::Lan => chinwag_membership::Profile::Lan,
+        ProfileName::Wan => chinwag_membership::Profile::Wan,
+    };
+    let me = chinwag_node::Identity {
+        keypair: keypair.clone(),
+        grant,
+        name: name.clone(),
+        generation,
+        addresses: Vec::new(),
+        tags: config.tags.clone(),
+    };
+    Node::without_state(
+        chinwag_node::Config {
+            membership,
+            gossip: chinwag_gossip::Config {
+                log_bytes_max: config.history_max,
+                checkpoint_rows: config.checkpoint_every,
+                ..chinwag_gossip::Config::default()
+            },
+            dht: chinwag_dht::Config::default(),
+            verifier,
+        },
+        me,
+        recovered,
+        rand::random(),
+        clock::now(),
+    )
+}
+
+/// The open door, if it is asked for.
+async fn open(home: &Home, config: &Config, served: &Records) -> Result<Option<kad::Door>, Failure> {
+    if config.open.is_empty() {
+        return Ok(None);
+    }
+    let keypair = home.door_keypair(clock::entropy)?;
+    let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
+    kad::Door::open(&keypair, &listen, &home.door_path(), served.clone()).await.map(Some)
+}
+
+/// Tells rows through the driver, as long as there is one. It does not keep the driver running.
+fn teller(commands: &mpsc::Sender<Command>) -> Teller {
+    let commands = commands.downgrade();
+    Teller::new(move |row| {
+        if let Some(commands) = commands.upgrade() {
+            // A full queue: the driver has more urgent things to do.
+            let _ = commands.try_send(Command::Tell(row));
+        }
+    })
+}
+
+async fn listen(
+    home: &Home,
+    config: &Config,
+    keypair: &Keypair,
+    door: &Door,
+    served: Records,
+    verifier: &Verifier,
+) -> Result<(Network, network::Inbox), Failure> {
+    let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
+        // The port of last time, so that the addresses which others remember stay true; else the usual one; else any.
+        let mut ports: Vec<u16> = home.last_port().into_iter().chain([PORT, 0]).collect();
+        ports.dedup();
+        ports.into_iter().map(everywhere).collect()
+    } else {
+        vec![config.listen.iter().flat_map(|wish| transports(*wish)).collect()]
+    };
+    let mut failure = None;
+    for listen in wishes {
+        let network = NetworkConfig {
+            keypair: keypair.clone(),
+            listen,
+            admission: Arc::new(door.clone()),
+            records: served.clone(),
+            verifier: verifier.clone(),
+            relays: config.relay,
+        };
+        match network::start(network).await {
+            Ok(started) => return Ok(started),
+            Err(NetworkError::Listen { source, .. })
+                if config.listen.is_empty() && source.kind() == std::io::ErrorKind::AddrInUse =>
+            {
+                failure =
+                    Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
+            }
+            Err(error) => return Err(listen_failure(config, error)),
+        }
+    }
+    Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
+}
+
+/// The addresses to bind for one wish: TCP and QUIC on one port number, or one of them.
+fn transports(listen: Listen) -> Vec<Address> {
+    match listen {
+        Listen::Both(mut socket) => {
+            if socket.port() == 0 {
+                socket.set_port(network::free_port(socket.ip()).unwrap_or(0));
+            }
+            vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
+        }
+        Listen::One(address) => vec![address],
+        Listen::Port(port) => everywhere(port),
+    }
+}
+
+/// Every interface, one port number for all. Port 0 becomes one that is free now.
+fn everywhere(port: u16) -> Vec<Address> {
+    let port = if port == 0 { network::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
+    let both = |ip: IpAddr| transports(Listen::Both(SocketAddr::new(ip, port)));
+    let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
+    if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+        addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));
+    }
+    addresses
+}
+
+/// The error for an address that cannot be bound. Names the daemon that has the port, if there is one.
+fn listen_failure(config: &Config, error: NetworkError) -> Failure {
+    let NetworkError::Listen { address, source } = error else {
+        return Failure::new(Kind::Internal, error.to_string());
+    };
+    let port = address.socket.port();
+    if source.kind() != std::io::ErrorKind::AddrInUse {
+        return Failure::new(Kind::Taken, format!("cannot listen on {address}"))
+            .because(source.to_string())
+            .hint("use another address: --listen IP:PORT");
+    }
+    let listing = config.runtime_dir.as_ref().and_then(|dir| Runtime::at(dir).list().ok());
+    let holder = listing
+        .into_iter()
+        .flat_map(|l| l.live)
+        .find(|entry| {
+            entry.addresses.iter().any(|a| a.socket.port() == port && a.transport == address.transport)
+        })
+        .map_or_else(
+            || "another program".to_owned(),
+            |entry| format!("chinwagd \"{}\" (pid {})", entry.name, entry.pid),
+        );
+    Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
+        .hint("leave --listen out: the daemon then chooses a free port")
+}

@@ -1,0 +1,63 @@
+//! What a write changed for readers, as fields of its row in the log.
+//!
+//! A log has more readers than the store and is kept for longer, so it has the operation alone. Even a hash would give away a
+//! short value. Only `--log-private`, with which tests check histories, adds the values.
+
+use crate::events::observe::Row;
+use chinwag_api::Count;
+use chinwag_base::Value;
+use chinwag_crdt::What;
+use serde_json::json;
+
+/// Values that a row has at most. A set that is deleted can have any number of elements.
+const VALUES_MAX: usize = 16;
+
+/// The operation behind a change; `none` if a read shows no difference.
+pub(crate) const fn op(what: &What) -> &'static str {
+    match what {
+        What::Set { .. } => "set",
+        What::Deleted { .. } => "del",
+        What::Incremented { .. } => "incr",
+        What::Reset { .. } => "reset",
+        What::Added { .. } => "add",
+        What::Removed { .. } => "rm",
+        What::Enabled => "enable",
+        What::NoEffect => "none",
+    }
+}
+
+impl Row {
+    /// With the values that a write changed. Fields that would say nothing are left out.
+    pub(crate) fn with_effect(self, what: &What) -> Self {
+        match what {
+            What::Set { value, was, concurrent, shown } => {
+                let row = self.with("value", text(value)).with_values("was", was);
+                row.with_if("concurrent", *concurrent).with_if("hidden", !shown)
+            }
+            What::Deleted { kind, was, survives } => {
+                self.with("kind", kind.as_str()).with_values("was", was).with_if("survives", *survives)
+            }
+            What::Incremented { by, total } => {
+                self.with("by", json!(Count(*by))).with("total", json!(Count(*total)))
+            }
+            What::Reset { taken, total } => {
+                self.with("taken", json!(Count(*taken))).with("total", json!(Count(*total)))
+            }
+            What::Added { element } | What::Removed { element } => self.with("value", text(element)),
+            What::Enabled | What::NoEffect => self,
+        }
+    }
+
+    fn with_if(self, name: &str, is_so: bool) -> Self {
+        self.with_some(name, is_so.then_some(true))
+    }
+
+    fn with_values(self, name: &str, values: &[Value]) -> Self {
+        let texts: Vec<String> = values.iter().take(VALUES_MAX).map(text).collect();
+        self.with_some(name, Some(texts).filter(|texts| !texts.is_empty()))
+    }
+}
+
+fn text(value: &Value) -> String {
+    String::from_utf8_lossy(value.as_bytes()).into_owned()
+}

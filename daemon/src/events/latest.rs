@@ -1,0 +1,128 @@
+//! The latest changes, each with the members that are known to have it.
+
+use crate::events::observe::Observer;
+use chinwag_api::{Change, LatestWrite, What, Writes};
+use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
+use chinwag_base::{NodeId, WallTime};
+use chinwag_crdt::Dot;
+use chinwag_gossip::Gossip;
+use std::collections::VecDeque;
+
+/// Names of members without a change that are listed. The counts show how many there are.
+const LACKING_MAX: usize = 8;
+const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
+
+/// The changes, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Latest {
+    changes: VecDeque<Traced>,
+    /// Number of the oldest ones that have reached all members.
+    settled: usize,
+}
+
+#[derive(Debug)]
+struct Traced {
+    dot: Dot,
+    /// `on`, `of` and `lacked_by` are filled in on request.
+    shown: LatestWrite,
+    /// The time from the write until it became visible here.
+    age_ms: u64,
+    way: Way,
+}
+
+/// How far a change has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Way {
+    /// This member is not known to have it. Members before it, in id order, are.
+    LackedFrom(NodeId),
+    /// All members had it.
+    Everywhere,
+}
+
+impl Latest {
+    /// Adds a change that became visible `age_ms` after it was written.
+    pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
+        let (what, cut) = shortened(&change.what);
+        let shown = LatestWrite {
+            at_unix_ms: change.at_unix_ms,
+            key: change.key.clone(),
+            field: change.field.clone(),
+            what,
+            cut,
+            origin: change.origin.clone(),
+            on: 0,
+            of: 0,
+            after_ms: None,
+            lacked_by: Vec::new(),
+        };
+        self.changes.push_back(Traced { dot, shown, age_ms, way: Way::LackedFrom(FIRST_ID) });
+        if self.changes.len() > LATEST_WRITES_MAX {
+            self.changes.pop_front();
+            self.settled = self.settled.saturating_sub(1);
+        }
+    }
+
+    /// Notes which changes have reached all members. Call it when their clocks may have changed.
+    pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
+        let is_settled = |change: &&Traced| change.way == Way::Everywhere;
+        self.settled += self.changes.range(self.settled..).take_while(is_settled).count();
+        if self.settled == self.changes.len() {
+            return;
+        }
+        let now = now();
+        // A peer that lacks one change usually lacks the later ones too.
+        let mut behind = None;
+        for change in self.changes.range_mut(self.settled..) {
+            let Way::LackedFrom(first) = change.way else { continue };
+            if behind == Some(first) {
+                continue;
+            }
+            if let Some((peer, _)) = gossip.holders(change.dot, first).find(|(_, has)| !has) {
+                change.way = Way::LackedFrom(peer);
+                behind = Some(peer);
+                continue;
+            }
+            change.way = Way::Everywhere;
+            let here_for_ms = now.unix_ms().saturating_sub(change.shown.at_unix_ms);
+            change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
+        }
+    }
+
+    /// The newest changes, at most `limit`.
+    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, observer: &Observer) -> Writes {
+        let shown = self.changes.iter().rev().take(limit).map(|change| {
+            let (with, without): (Vec<_>, Vec<_>) =
+                gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
+            let on = 1 + with.len() as u64;
+            LatestWrite {
+                on,
+                of: on + without.len() as u64,
+                // A member may have joined, or lost its disk, since all had it.
+                after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
+                lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| observer.name(id)).collect(),
+                ..change.shown.clone()
+            }
+        });
+        Writes { writes: shown.collect() }
+    }
+}
+
+/// A change with at most [`LATEST_VALUE_BYTES_MAX`] of its value, and whether it was cut.
+fn shortened(what: &What) -> (What, bool) {
+    let mut what = what.clone();
+    let (What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value }) = &mut what
+    else {
+        return (what, false);
+    };
+    let is_cut = value.as_bytes().len() > LATEST_VALUE_BYTES_MAX;
+    if is_cut {
+        *value = match value.as_text() {
+            Some(text) => {
+                let end = (0..=LATEST_VALUE_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
+                text[..end.unwrap_or(0)].into()
+            }
+            None => value.as_bytes()[..LATEST_VALUE_BYTES_MAX].to_vec().into(),
+        };
+    }
+    (what, is_cut)
+}

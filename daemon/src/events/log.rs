@@ -1,0 +1,281 @@
+//! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
+//!
+//! It goes to standard error. For a daemon in the background that is a file, which is kept small: a full one is copied to
+//! `chinwagd.log.1` and emptied. It is not renamed, because then a panic's message would go to the old file.
+
+mod line;
+
+pub use line::{Style, line};
+
+use crate::clock;
+use crate::config::{LogFormat, Logging};
+use crate::events::backlog;
+use crate::store::home::Home;
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind, NodeEvent};
+use serde_json::{Map, Value, json};
+use std::fmt;
+use std::fs::{self, OpenOptions};
+use std::io::{self, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+use tracing::field::{Field, Visit};
+use tracing::level_filters::LevelFilter;
+use tracing::{Event, Subscriber};
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::{Registry, reload};
+
+/// Lines that wait for a slow reader, such as a paused terminal. Further ones are dropped: a daemon that waited for its
+/// log would look dead to the other members.
+const LINES_MAX: usize = 8_192;
+/// Bytes of the log file: weeks of a quiet daemon, or an hour of `--log debug`.
+const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// Full log files that are kept, so that a log takes 32 MiB at most.
+const OLD_FILES_MAX: u32 = 3;
+
+/// The events from `info` up that daemons have kept in the data directory `data`, oldest first.
+///
+/// # Errors
+/// If their file can't be read.
+pub fn kept_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
+    backlog::read(&Home::peek(data).events_path())
+}
+
+/// Writes the lines that still wait when it is dropped.
+#[must_use = "the last lines are written when it is dropped"]
+pub struct Guard {
+    #[expect(dead_code, reason = "held for its Drop")]
+    writer: WorkerGuard,
+    refilter: Box<dyn Fn(Targets) -> Result<(), reload::Error> + Send + Sync>,
+}
+
+impl Guard {
+    /// Logs by another filter from now on.
+    ///
+    /// # Errors
+    /// A filter that does not parse, or a log that is not ours; the old filter stays.
+    pub fn refilter(&self, filter: &str) -> Result<(), Failure> {
+        (self.refilter)(parse(filter)?).map_err(|e| {
+            Failure::new(Kind::Internal, "this program's log has a filter of its own").because(e.to_string())
+        })
+    }
+}
+
+pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
+    let refused = |why: String| {
+        Failure::new(Kind::BadRequest, format!("`{filter}` is not a log filter"))
+            .because(why)
+            .hint("--log info    or: --log debug    or: --log chinwag=debug,libp2p_swarm=info")
+    };
+    let parts: Vec<&str> = filter.split(',').map(str::trim).collect();
+    // The library takes a misspelt level for a target, and would log nothing.
+    if let Some(part) = parts.iter().find(|p| !p.contains('=') && p.parse::<LevelFilter>().is_err()) {
+        return Err(refused(format!("{part:?} is not a level: off, error, warn, info, debug or trace")));
+    }
+    parts.join(",").parse().map_err(|e: ParseError| refused(e.to_string()))
+}
+
+/// Sends the log to standard error, through a thread of its own. `file` is the path of the file that standard error is, if
+/// it is one. Later calls in a process change nothing.
+///
+/// # Errors
+/// A filter that does not parse.
+pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard, Failure> {
+    let filter = parse(&logging.filter)?;
+    let (writer, guard) = NonBlockingBuilder::default()
+        .buffered_lines_limit(LINES_MAX)
+        .lossy(true)
+        .thread_name("log")
+        .finish(Sink(file.map(LogFile::new)));
+    let (filter, handle) = reload::Layer::new(filter);
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(writer)
+        // It would report a failure on the very stream that failed, and panic.
+        .log_internal_errors(false)
+        .event_format(Lines::new(logging.format));
+    // A program that embeds a daemon may have a subscriber of its own, which then stays.
+    let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
+    Ok(Guard { writer: guard, refilter: Box::new(move |filter| handle.reload(filter)) })
+}
+
+/// Standard error, and the file that it is, if it is one. Failures are ignored: when the reader of the log is gone, the
+/// daemon goes on.
+struct Sink(Option<LogFile>);
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(file) = &mut self.0 {
+            file.make_room(bytes.len() as u64, FILE_BYTES_MAX);
+        }
+        let _ = io::stderr().write_all(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A file that another handle appends to.
+struct LogFile {
+    path: PathBuf,
+    bytes: u64,
+}
+
+impl LogFile {
+    fn new(path: PathBuf) -> Self {
+        let bytes = fs::metadata(&path).map_or(0, |meta| meta.len());
+        LogFile { path, bytes }
+    }
+
+    /// Empties the file if it would grow beyond `max`.
+    fn make_room(&mut self, more: u64, max: u64) {
+        self.bytes += more;
+        if self.bytes > max {
+            // If that fails it is tried again after as many bytes, and not for each line.
+            let _ = rotate(&self.path);
+            self.bytes = more;
+        }
+    }
+}
+
+/// Moves the content of the file to `PATH.1`, of that to `PATH.2`, and so on.
+fn rotate(path: &Path) -> io::Result<()> {
+    let old = |number: u32| {
+        let mut old = path.as_os_str().to_owned();
+        old.push(format!(".{number}"));
+        PathBuf::from(old)
+    };
+    for number in (1..OLD_FILES_MAX).rev() {
+        let _ = fs::rename(old(number), old(number + 1));
+    }
+    if fs::copy(path, old(1)).is_err() {
+        // Most likely the disk is full, and a log matters less than the store.
+        let _ = fs::remove_file(old(1));
+    }
+    OpenOptions::new().write(true).open(path)?.set_len(0)
+}
+
+/// The form of the log's lines.
+enum Lines {
+    Json,
+    Text(Style),
+}
+
+impl Lines {
+    fn new(format: LogFormat) -> Self {
+        let is_terminal = io::stderr().is_terminal();
+        let wants_color = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        match format {
+            LogFormat::Json => Lines::Json,
+            LogFormat::Text => {
+                Lines::Text(Style { local_time: is_terminal, color: is_terminal && wants_color })
+            }
+        }
+    }
+}
+
+impl<S, N> FormatEvent<S, N> for Lines
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let mut parts = Parts::default();
+        event.record(&mut parts);
+        let event = NodeEvent {
+            at_unix_ms: parts.at_unix_ms.unwrap_or_else(|| clock::wall().unix_ms()),
+            level: match *event.metadata().level() {
+                tracing::Level::TRACE => Level::Trace,
+                tracing::Level::DEBUG => Level::Debug,
+                tracing::Level::INFO => Level::Info,
+                tracing::Level::WARN => Level::Warn,
+                tracing::Level::ERROR => Level::Error,
+            },
+            event: parts.event.unwrap_or_else(|| event.metadata().target().to_owned()),
+            fields: parts.fields,
+        };
+        match self {
+            Lines::Json => writeln!(out, "{}", json!(event)),
+            Lines::Text(style) => writeln!(out, "{}", line(&event, *style)),
+        }
+    }
+}
+
+/// The fields of an event: ours come as one JSON object, those of libraries one by one.
+#[derive(Default)]
+struct Parts {
+    event: Option<String>,
+    at_unix_ms: Option<u64>,
+    fields: Map<String, Value>,
+}
+
+impl Visit for Parts {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        if field.name() == "event" {
+            self.event = Some(value.to_owned());
+        } else {
+            self.fields.insert(field.name().to_owned(), value.into());
+        }
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == "at_unix_ms" {
+            self.at_unix_ms = Some(value);
+        } else {
+            self.fields.insert(field.name().to_owned(), value.into());
+        }
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let text = format!("{value:?}");
+        match (field.name(), serde_json::from_str::<Map<String, Value>>(&text)) {
+            ("fields", Ok(fields)) => self.fields.extend(fields),
+            (name, _) => {
+                self.fields.insert(name.to_owned(), text.into());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_file_stays_small_and_the_newest_lines_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("chinwagd.log");
+        fs::write(&path, "before\n").unwrap();
+        let mut log = LogFile::new(path.clone());
+        let mut handle = OpenOptions::new().append(true).open(&path).unwrap();
+        for number in 0..100 {
+            let line = format!("line {number:02}\n");
+            log.make_room(line.len() as u64, 80);
+            handle.write_all(line.as_bytes()).unwrap();
+        }
+        let lines = |file: &str| fs::read_to_string(dir.path().join(file)).unwrap();
+        let kept = lines("chinwagd.log.3")
+            + &lines("chinwagd.log.2")
+            + &lines("chinwagd.log.1")
+            + &lines("chinwagd.log");
+        let expected: String = (100 - kept.lines().count()..100).map(|n| format!("line {n:02}\n")).collect();
+        assert_eq!(kept, expected, "no gap");
+        assert!(kept.len() > 3 * 70 && kept.len() <= 4 * 80, "{}", kept.len());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
+    }
+
+    #[test]
+    fn a_filter_that_does_not_parse_is_refused() {
+        for filter in ["chinwag=loud", "inof", "warn,chinwag", "a=b=c", "Ⱥ<Ⱥ"] {
+            assert!(parse(filter).unwrap_err().message.contains("not a log filter"), "{filter}");
+        }
+        for filter in ["info", "WARN", "off", "info, chinwag=debug"] {
+            assert!(parse(filter).is_ok(), "{filter}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What the log says of a member beyond its state: that it is new, and for how long it was missing.
+
+use super::{Row, millis};
+use crate::events::names::Names;
+use chinwag_api::event::Level;
+use chinwag_base::{Moment, NodeId};
+use chinwag_membership::{Event, Membership, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A member that a starting node has missed for less than this was online when the node stopped.
+const REMEMBERED_MIN: Duration = Duration::from_secs(1);
+
+/// The members that the log has seen, and those that are missing.
+#[derive(Debug, Default)]
+pub(super) struct Absences {
+    known: BTreeSet<NodeId>,
+    /// Whether this node is the new one: the members that it finds have joined long ago.
+    is_newcomer: bool,
+    /// For each missing member a moment, and for how long it had been silent by then.
+    since: BTreeMap<NodeId, (Moment, Duration)>,
+    /// Missing members without a verdict, and when they were logged.
+    unreachable: BTreeMap<NodeId, Moment>,
+}
+
+impl Absences {
+    pub(super) fn new(now: Moment, membership: &Membership) -> Self {
+        let known: BTreeSet<NodeId> = membership.records().map(|record| record.id()).collect();
+        let is_founder = membership.record().grant().is_by_root();
+        let is_newcomer = !is_founder && known.iter().all(|id| *id == membership.me());
+        let offline =
+            membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
+        let since = offline.filter(|(_, (_, offline))| *offline >= REMEMBERED_MIN).collect();
+        Absences { known, is_newcomer, since, unreachable: BTreeMap::new() }
+    }
+
+    /// This node agrees with the online members, so it has their list of members.
+    pub(super) fn has_met_overlay(&mut self, membership: &Membership) {
+        if std::mem::take(&mut self.is_newcomer) {
+            self.known.extend(membership.records().map(|record| record.id()));
+        }
+    }
+
+    /// Completes the row of an event.
+    pub(super) fn describe(
+        &mut self,
+        now: Moment,
+        event: &Event,
+        row: Row,
+        membership: &Membership,
+        names: &Names,
+    ) -> Row {
+        match event {
+            Event::Alive { id, .. } if self.known.insert(*id) && !self.is_newcomer => {
+                let Some(record) = membership.records().find(|record| record.id() == *id) else { return row };
+                let grant = record.grant();
+                let inviter =
+                    if grant.is_by_root() { "root".to_owned() } else { names.label(&grant.signer()) };
+                row.renamed("member.joined")
+                    .with("role", grant.role().to_string())
+                    .with("invited_by", inviter)
+            }
+            Event::Alive { id, .. } => self.end(now, id, row),
+            Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
+                self.begin(now, id, membership);
+                row
+            }
+            Event::Down { id, .. } => {
+                row.with_after("phi", "silent_ms", millis(&self.begin(now, id, membership)))
+            }
+            Event::Left { id, .. } | Event::Evicted { id, .. } | Event::Expired { id, .. } => {
+                self.since.remove(id);
+                self.unreachable.remove(id);
+                row
+            }
+            _ => row,
+        }
+    }
+
+    /// Returns for how long the member is missing.
+    fn begin(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
+        self.known.insert(*id);
+        self.unreachable.remove(id);
+        // In a large overlay a live member that this node doesn't observe may be silent for long.
+        let heard =
+            membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
+        let (at, silent) = *self.since.entry(*id).or_insert((now, heard.unwrap_or_default()));
+        silent + now.since(at)
+    }
+
+    fn end(&mut self, now: Moment, id: &NodeId, row: Row) -> Row {
+        self.unreachable.remove(id);
+        row.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
+    }
+
+    /// A row for each member that has become silent for as long as a verdict takes. A node that is cut off has no verifiers and
+    /// suspects no member, so without these rows its log would not show a cut of half a minute.
+    pub(super) fn newly_unreachable(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        names: &Names,
+    ) -> Vec<Row> {
+        let mut rows = Vec::new();
+        // Phi rises slowly for a member that has stalled before, but a cut that takes one member probably takes it too.
+        let too_long =
+            self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
+        for member in membership.liveness(now) {
+            if member.state == State::Alive
+                && !self.since.contains_key(&member.id)
+                && let Some(heard) = member.heard
+                && (member.phi >= membership.phi_down()
+                    || member.observed && too_long.is_some_and(|long| heard >= long))
+            {
+                self.since.insert(member.id, (now, heard));
+                self.unreachable.insert(member.id, now);
+                let row = Row::about(Level::Warn, "member.unreachable", &member.id, names);
+                rows.push(row.with("silent_ms", millis(&heard)));
+            }
+        }
+        rows
+    }
+
+    /// A row for each of those members that has been heard since. Its state hasn't changed, so the core has no event.
+    pub(super) fn heard_again(&mut self, now: Moment, membership: &Membership, names: &Names) -> Vec<Row> {
+        let is_heard = |(id, logged): &(&NodeId, &Moment)| {
+            let heard = membership.member(now, id).and_then(|member| member.heard);
+            heard.is_some_and(|heard| heard < now.since(**logged))
+        };
+        let ids: Vec<NodeId> = self.unreachable.iter().filter(is_heard).map(|(id, _)| *id).collect();
+        ids.iter().map(|id| self.end(now, id, Row::about(Level::Info, "member.alive", id, names))).collect()
+    }
+}

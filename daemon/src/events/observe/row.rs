@@ -1,0 +1,90 @@
+//! An event of the log, while its fields are added.
+
+use crate::events::names::Names;
+use chinwag_api::NodeEvent;
+use chinwag_api::event::Level;
+use chinwag_base::{NodeId, WallTime};
+use serde_json::{Map, Value};
+
+/// Members that one field names. A further field has the number of the others.
+const NAMED_MAX: usize = 8;
+
+/// One row of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
+#[derive(Debug)]
+pub(crate) struct Row {
+    level: Level,
+    event: &'static str,
+    fields: Map<String, Value>,
+    /// Further events of this name that it stands for.
+    suppressed: u64,
+}
+
+impl Row {
+    pub(crate) fn new(level: Level, event: &'static str) -> Self {
+        Row { level, event, fields: Map::new(), suppressed: 0 }
+    }
+
+    /// An event of a member, with its name and id.
+    pub(crate) fn about(level: Level, event: &'static str, id: &NodeId, names: &Names) -> Self {
+        Row::new(level, event).with("name", names.label(id)).with("id", id.to_string())
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        self.level
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        self.event
+    }
+
+    /// The number of events that it stands for, including itself.
+    pub(crate) fn events(&self) -> u64 {
+        1 + self.suppressed
+    }
+
+    pub(crate) fn renamed(self, event: &'static str) -> Self {
+        Row { event, ..self }
+    }
+
+    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+        self.fields.insert(name.to_owned(), value.into());
+        self
+    }
+
+    /// With a field directly after the field `earlier`.
+    pub(crate) fn with_after(mut self, earlier: &str, name: &str, value: impl Into<Value>) -> Self {
+        let at = self.fields.keys().position(|field| field == earlier).map_or(self.fields.len(), |at| at + 1);
+        self.fields.shift_insert(at, name.to_owned(), value.into());
+        self
+    }
+
+    pub(crate) fn with_some(self, name: &str, value: Option<impl Into<Value>>) -> Self {
+        value.into_iter().fold(self, |row, value| row.with(name, value))
+    }
+
+    /// With a sorted list of members, unless it is empty.
+    pub(crate) fn with_names<'a>(
+        self,
+        name: &str,
+        ids: impl IntoIterator<Item = &'a NodeId>,
+        names: &Names,
+    ) -> Self {
+        let mut labels: Vec<String> = ids.into_iter().map(|id| names.label(id)).collect();
+        labels.sort();
+        labels.dedup();
+        let others = labels.len().checked_sub(NAMED_MAX).filter(|others| *others > 0);
+        labels.truncate(NAMED_MAX);
+        self.with_some(name, Some(labels).filter(|labels| !labels.is_empty())).with_some("others", others)
+    }
+
+    /// It stands for so many more events of its name, which aren't logged.
+    pub(crate) fn with_suppressed(self, events: u64) -> Self {
+        Row { suppressed: self.suppressed + events, ..self }
+    }
+
+    pub(crate) fn into_event(self, at: WallTime) -> NodeEvent {
+        let suppressed = Some(self.suppressed).filter(|events| *events > 0);
+        let Row { level, event, fields, .. } = self.with_some("suppressed", suppressed);
+        NodeEvent { at_unix_ms: at.unix_ms(), level, event: event.to_owned(), fields }
+    }
+}

@@ -1,0 +1,333 @@
+//! The default log of complete nodes, in virtual time.
+
+use super::*;
+use crate::events::log::{Style, line};
+use chinwag_api::NodeEvent;
+use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
+use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
+use chinwag_crdt::Op;
+use chinwag_gossip::{BatchId, Wait};
+use chinwag_membership::Lost;
+use chinwag_node::{Input, Output};
+use chinwag_world::{Hosts, World as _};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const NAMES: [&str; 3] = ["ada", "bob", "cleo"];
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const CLEO: usize = 2;
+
+enum Due {
+    Frame(NodeId, Lane, Vec<u8>),
+    Fsynced(BatchId),
+    /// What the driver does once a second.
+    Second,
+    /// The observer's deadline.
+    Flush,
+}
+
+/// Three nodes, each with an observer that is driven as the daemon's is.
+struct World {
+    hosts: Hosts<Node, Due>,
+    observers: Vec<Observer>,
+    flushes: [Option<Moment>; 3],
+    links: BTreeSet<(usize, usize)>,
+    /// Whether no packet passes between cleo and the others.
+    is_cut: bool,
+    requests: u64,
+}
+
+impl World {
+    /// Ada has founded the overlay and invited the others, and all have converged.
+    fn new() -> Self {
+        let (observers, flushes, links) = Default::default();
+        let mut world =
+            World { hosts: Hosts::new(1, 0..0), observers, flushes, links, is_cut: false, requests: 0 };
+        let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
+        let admin = Grant::by_root(&root, ada.id(), Role::Admin);
+        for (host, name) in NAMES.into_iter().enumerate() {
+            let keypair = Keypair::from_secret([host as u8 + 1; 32]);
+            let (id, name): (_, Name) = (keypair.id(), name.parse().unwrap());
+            let invited = Grant::by_admin(&ada, &admin, id, Role::Member, None).unwrap();
+            let me = chinwag_node::Identity {
+                keypair,
+                grant: if host == 0 { admin.clone() } else { invited },
+                name: name.clone(),
+                generation: Generation::new(1),
+                addresses: vec![format!("/ip4/127.0.0.1/tcp/100{host}").parse().unwrap()],
+                tags: Default::default(),
+            };
+            let config = chinwag_node::Config {
+                membership: chinwag_membership::Config::new(OverlayId::of_root(&root.id())),
+                gossip: Default::default(),
+                dht: Default::default(),
+                verifier: Default::default(),
+            };
+            let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
+            let mut observer = Observer::new(id, name, EventLog::in_memory(), false);
+            observer.start(world.hosts.now(), node.membership());
+            world.observers.push(observer);
+            world.hosts.add(id);
+            world.start(host, node);
+            world.happen(host, Due::Second);
+            if host > 0 {
+                world.connect(0, host);
+            }
+            world.run(20 * SECOND);
+        }
+        world
+    }
+
+    fn wall(&self) -> WallTime {
+        WallTime::from_unix_ms(1_800_000_000_000 + self.hosts.now().as_millis())
+    }
+
+    fn passes(&self, one: usize, other: usize) -> bool {
+        !self.is_cut || one != CLEO && other != CLEO
+    }
+
+    fn connect(&mut self, one: usize, other: usize) {
+        if self.links.insert((one, other)) {
+            // As the transport does when a new connection replaces a half-open one.
+            if !self.links.insert((other, one)) {
+                self.handle(other, Input::Disconnected { peer: self.hosts.id(one), reason: Lost::Local });
+            }
+            for (host, peer) in [(one, other), (other, one)] {
+                let grant = Box::new(self.hosts.core(peer).unwrap().membership().record().grant().clone());
+                self.handle(host, Input::Connected { peer: self.hosts.id(peer), grant });
+            }
+        }
+    }
+
+    fn set(&mut self, host: usize, key: &str, value: &str) {
+        self.requests += 1;
+        let ops =
+            vec![Op::Set { key: key.parse().unwrap(), value: value.as_bytes().to_vec().try_into().unwrap() }];
+        let request = RequestId(self.requests);
+        self.handle(
+            host,
+            chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None }.into(),
+        );
+    }
+
+    /// The events of a host's default log since a time.
+    fn events(&self, host: usize, since: WallTime) -> Vec<NodeEvent> {
+        let mut events = self.observers[host].log.kept(Level::Info);
+        events.retain(|event| event.at_unix_ms >= since.unix_ms());
+        events
+    }
+
+    /// The same as lines, without times and padding.
+    fn lines(&self, host: usize, since: WallTime) -> Vec<String> {
+        let words = |event: &NodeEvent| {
+            line(event, Style::default()).split_whitespace().skip(2).collect::<Vec<_>>().join(" ")
+        };
+        self.events(host, since).iter().map(words).collect()
+    }
+
+    /// Checks that the log has lines with these beginnings, in this order.
+    #[track_caller]
+    fn logs(&self, host: usize, since: WallTime, expected: &[&str]) {
+        let lines = self.lines(host, since);
+        let mut rest = lines.iter();
+        for start in expected {
+            assert!(rest.any(|line| line.starts_with(start)), "{} lacks {start:?}: {lines:#?}", NAMES[host]);
+        }
+    }
+
+    fn flush(&mut self, host: usize) {
+        let (now, wall) = (self.hosts.now(), self.wall());
+        self.observers[host].flush(now, || wall, self.hosts.core(host).unwrap());
+        let due = self.observers[host].next_deadline();
+        if std::mem::replace(&mut self.flushes[host], due) != due {
+            due.into_iter().for_each(|due| self.hosts.put(due, host, Due::Flush));
+        }
+    }
+}
+
+impl chinwag_world::World for World {
+    type Core = Node;
+    type Event = Due;
+
+    fn hosts(&mut self) -> &mut Hosts<Node, Due> {
+        &mut self.hosts
+    }
+
+    fn handle(&mut self, host: usize, input: Input) {
+        self.feed(host, input);
+        self.perform_all(host);
+        self.flush(host);
+    }
+
+    fn perform(&mut self, host: usize, output: Output) {
+        let (now, wall) = (self.hosts.now(), self.wall());
+        match output {
+            Output::Send { to, lane, bytes, .. } => {
+                let to = self.hosts.host_of(&to).unwrap();
+                if self.links.contains(&(host, to)) && self.passes(host, to) {
+                    self.hosts.put(now + 2 * MS, to, Due::Frame(self.hosts.id(host), lane, bytes));
+                }
+            }
+            Output::Persist { batch, .. } => self.hosts.put(now + 5 * MS, host, Due::Fsynced(batch)),
+            Output::Checkpoint { .. } => self.feed(host, chinwag_gossip::Input::Checkpointed.into()),
+            Output::Dial { peer, .. } => match self.hosts.host_of(&peer).unwrap() {
+                to if self.passes(host, to) => self.connect(host, to),
+                _ => {
+                    let why = chinwag_membership::DialFailure::TimedOut;
+                    self.feed(host, chinwag_membership::Input::DialFailed { peer, why }.into());
+                }
+            },
+            Output::Close { peer } => {
+                let was_open = self.links.remove(&(host, self.hosts.host_of(&peer).unwrap()));
+                if was_open {
+                    self.feed(host, Input::Disconnected { peer, reason: Lost::Local });
+                }
+            }
+            Output::Event(event) => {
+                self.observers[host].node_event(now, wall, &event, self.hosts.core(host).unwrap())
+            }
+            _ => {}
+        }
+    }
+
+    fn happen(&mut self, host: usize, due: Due) {
+        let (now, wall) = (self.hosts.now(), self.wall());
+        match due {
+            Due::Frame(from, lane, bytes) => self.handle(host, Input::Frame { from, lane, bytes }),
+            Due::Fsynced(batch) => self.handle(host, chinwag_gossip::Input::Persisted { batch }.into()),
+            Due::Second => {
+                self.handle(host, Input::Wall(wall));
+                self.observers[host].check_silence(now, wall, self.hosts.core(host).unwrap());
+                self.hosts.put(now + SECOND, host, Due::Second);
+            }
+            Due::Flush => self.flush(host),
+        }
+    }
+}
+
+#[test]
+fn members_log_a_newcomer_as_joined_and_it_finds_them_alive() {
+    let (world, start) = (World::new(), WallTime::default());
+    world.logs(0, start, &["member.joined name=bob role=member invited_by=ada", "member.joined name=cleo"]);
+    world.logs(1, start, &["member.alive name=ada", "member.joined name=cleo role=member invited_by=ada"]);
+    assert!(!world.lines(CLEO, start).concat().contains("member.joined"));
+}
+
+#[test]
+fn a_write_is_two_lines_on_each_member_and_no_level_has_its_value() {
+    let mut world = World::new();
+    let (since, _debug) = (world.wall(), world.observers[1].log.read(Level::Trace, None));
+    world.set(0, "pin", "secret");
+    world.run(5 * SECOND);
+    world.logs(0, since, &["write.local key=pin op=set", "converged members=3/3 keys=1 digest="]);
+    world.logs(1, since, &["write.received key=pin op=set from=ada delay=", "converged members=3/3 keys=1"]);
+    assert_eq!([0, 1, 2].map(|host| world.lines(host, since).len()), [2; 3]);
+    let all = world.observers[1].log.kept(Level::Trace);
+    let applied = all.iter().find(|event| event.event == WRITE_APPLIED).unwrap();
+    assert!(
+        applied.fields.keys().eq(["key", "origin", "dot", "age_ms", "path", "op", "from"]),
+        "{applied:?}"
+    );
+    assert!(!format!("{all:?}").contains("secret"));
+}
+
+/// Cleo is cut off for this long. It makes five writes and the others four, one of them to the same key.
+fn partition(lasts: Duration) -> (World, WallTime) {
+    let mut world = World::new();
+    let since = world.wall();
+    world.is_cut = true;
+    world.run(SECOND);
+    let writes =
+        [(0, "a"), (0, "b"), (1, "c"), (1, "note"), (2, "note"), (2, "d"), (2, "e"), (2, "f"), (2, "g")];
+    for (host, key) in writes {
+        world.set(host, key, NAMES[host]);
+        world.run(SECOND);
+    }
+    world.run(lasts - 10 * SECOND);
+    world.is_cut = false;
+    world.run(120 * SECOND);
+    (world, since)
+}
+
+#[test]
+fn each_log_alone_has_the_story_of_a_partition() {
+    // In the shorter one cleo reaches no verdict, because it has no verifiers.
+    for lasts in [20 * SECOND, 60 * SECOND] {
+        let (world, since) = partition(lasts);
+        let conflict = "conflict key=note shown=cleo also=bob try=\"chinwag get note --siblings\"";
+        let converged = "converged members=3/3 keys=8";
+        for host in [0, 1] {
+            let sync = "sync.done peer=cleo received=5 sent=4 by=anti-entropy";
+            world.logs(
+                host,
+                since,
+                &["member.down name=cleo", "member.alive name=cleo away=", sync, conflict, converged],
+            );
+        }
+        for name in ["ada", "bob"] {
+            let [missing, back] = ["unreachable", "alive"].map(|state| format!("member.{state} name={name}"));
+            world.logs(CLEO, since, &[&missing, &back, converged]);
+        }
+        world.logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
+        for host in 0..3 {
+            let events = world.events(host, since);
+            let away: Vec<f64> =
+                events.iter().filter_map(|event| event.fields.get("away_ms")?.as_f64()).collect();
+            assert_eq!(away.len(), if host == CLEO { 2 } else { 1 }, "{events:#?}");
+            let back = events.iter().rfind(|event| event.event == "member.alive").unwrap();
+            let was_away = (back.at_unix_ms - since.unix_ms()) as f64;
+            assert!(away.iter().all(|ms| (ms - was_away).abs() < 1_500.0), "{away:?} and {was_away}");
+            assert_eq!(events.iter().filter(|event| event.event == "conflict").count(), 1);
+        }
+    }
+}
+
+#[test]
+fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_counted() {
+    const SECONDS: u64 = 3;
+    let mut world = World::new();
+    let since = world.wall();
+    // Two members write the same keys, so there are conflicts too.
+    for n in 0..5_000 * SECONDS {
+        [0, CLEO].into_iter().for_each(|host| world.set(host, &format!("k{}", n % 500), NAMES[host]));
+        world.run(Duration::from_micros(200));
+    }
+    world.run(5 * SECOND);
+    for (host, name) in NAMES.into_iter().enumerate() {
+        let events = world.events(host, since);
+        let lines = world.lines(host, since);
+        for window in events.windows(LOG_LINES_PER_SECOND_MAX + 1) {
+            assert!(
+                window[0].at_unix_ms + 1_000 <= window[LOG_LINES_PER_SECOND_MAX].at_unix_ms,
+                "{lines:#?}"
+            );
+        }
+        let writes = |event: &NodeEvent| match event.event.as_str() {
+            "write.local" | "write.received" => 1,
+            _ => ["local", "received"].iter().filter_map(|field| event.fields.get(*field)?.as_u64()).sum(),
+        };
+        assert_eq!(events.iter().map(writes).sum::<u64>(), 10_000 * SECONDS, "{name}: {lines:#?}");
+        assert!(lines.iter().any(|line| line.starts_with("conflict")), "{name}: {lines:#?}");
+        assert!(lines.last().unwrap().starts_with("converged members=3/3"), "{name}: {lines:#?}");
+    }
+    assert!(
+        world
+            .lines(1, since)
+            .iter()
+            .any(|line| line.starts_with("writes") && line.ends_with("from=ada,cleo"))
+    );
+}
+
+#[test]
+fn an_idle_hour_gives_no_line_also_while_a_member_is_off() {
+    let mut world = World::new();
+    world.set(0, "k", "v");
+    for is_cut in [false, true] {
+        world.is_cut = is_cut;
+        world.run(120 * SECOND);
+        let since = world.wall();
+        world.run(3_600 * SECOND);
+        (0..3).for_each(|host| assert_eq!(world.lines(host, since), [""; 0], "{}", NAMES[host]));
+    }
+}

@@ -1,0 +1,182 @@
+//! The default log's account of the replicated state: writes, catch-ups, conflicts, agreement.
+//!
+//! Each write is in it once: in a line of its own, in the sum of a second under load, or in the numbers of a catch-up.
+
+use super::Row;
+use super::throttle::{Kind, Throttle};
+use crate::events::EventLog;
+use crate::events::effect::op;
+use crate::events::names::Names;
+use crate::http::read::in_command;
+use chinwag_api::event::Level;
+use chinwag_base::limits::LOG_CONFLICTS_MAX;
+use chinwag_base::{Key, Moment, WallTime};
+use chinwag_crdt::{Change, Conflict, Replica, What};
+use chinwag_gossip::{Event, Path};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A difference that lasted longer is more than a write on its way, and its end is logged also under load.
+const LASTING: Duration = Duration::from_secs(1);
+
+/// Now, by both clocks.
+type Now = (Moment, WallTime);
+
+#[derive(Debug)]
+pub(super) struct WriteLog {
+    log: EventLog,
+    throttle: Throttle,
+    is_catching_up: bool,
+    /// Keys with new conflicts. They wait for the end of the commit or catch-up, which may also bring the write that ends them.
+    conflicts: BTreeSet<Key>,
+    /// Writes that caused further ones.
+    more_conflicts: u64,
+}
+
+impl WriteLog {
+    pub(super) fn new(log: EventLog) -> Self {
+        let (throttle, conflicts) = Default::default();
+        WriteLog { log, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
+    }
+
+    /// A write has become visible, by a path and after so many milliseconds.
+    pub(super) fn applied(
+        &mut self,
+        (now, at): Now,
+        change: &Change,
+        (path, age_ms): (Path, u64),
+        replica: &Replica,
+        names: &Names,
+    ) {
+        let adds = matches!(
+            change.what,
+            What::Set { .. } | What::Added { .. } | What::Incremented { .. } | What::Enabled
+        );
+        if adds && let Some((key, _)) = replica.conflict(&change.key) {
+            if self.conflicts.len() < LOG_CONFLICTS_MAX {
+                self.conflicts.insert(key);
+            } else if !self.conflicts.contains(&key) {
+                self.more_conflicts += 1;
+            }
+        }
+        let author = match path {
+            Path::Local => None,
+            Path::Synced { .. } | Path::Joined { .. } if self.is_catching_up => return,
+            Path::Pushed { by: peer }
+            | Path::Relayed { by: peer }
+            | Path::Synced { from: peer }
+            | Path::Joined { from: peer } => {
+                // A whole cell does not show which write removed something.
+                Some(change.dot.map_or(peer, |dot| dot.replica.node))
+            }
+        };
+        let name = if author.is_some() { "write.received" } else { "write.local" };
+        let row = || {
+            let row = with_key(Row::new(Level::Info, name), &change.key).with("op", op(&change.what));
+            let row = row.with_some("from", author.map(|author| names.label(&author)));
+            row.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
+        };
+        self.log.count(name);
+        if let Some(row) = self.throttle.write(now, author, row) {
+            self.log.publish(at, row);
+        }
+    }
+
+    /// Any other event of the replicated state, with its row.
+    pub(super) fn event(&mut self, now: Now, event: &Event, row: Row, replica: &Replica, names: &Names) {
+        let kind = match event {
+            Event::CaughtUp { .. } => Kind::Urgent,
+            Event::Converged { after, .. } if *after >= LASTING => Kind::Urgent,
+            Event::Converged { .. } | Event::Partial { .. } => Kind::Agreement,
+            _ => Kind::Other,
+        };
+        match event {
+            Event::CatchUpBegan => self.is_catching_up = true,
+            Event::CaughtUp { .. } => self.is_catching_up = false,
+            Event::Diverged { .. } => self.throttle.drop_agreement(),
+            Event::Converged { .. } | Event::Partial { .. } => {
+                self.throttle.drop_agreement();
+                if !self.is_catching_up {
+                    self.log_conflicts(now, replica, names);
+                }
+            }
+            _ => {}
+        }
+        if kind == Kind::Urgent && row.level() >= Level::Info {
+            self.throttle.hurry(now.0);
+            self.log_held(now, names);
+        }
+        self.offer(now, kind, row);
+    }
+
+    fn offer(&mut self, (now, at): Now, kind: Kind, row: Row) {
+        self.log.count(row.name());
+        let row = if row.level() < Level::Info { Some(row) } else { self.throttle.line(now, kind, row) };
+        row.into_iter().for_each(|row| self.log.publish(at, row));
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        self.throttle.next_deadline()
+    }
+
+    /// Whether [`WriteLog::flush`] has anything to do.
+    pub(super) fn is_due(&self, now: Moment) -> bool {
+        !self.is_catching_up && !self.conflicts.is_empty()
+            || self.next_deadline().is_some_and(|due| due <= now)
+    }
+
+    pub(super) fn flush(&mut self, (now, at): Now, replica: &Replica, names: &Names) {
+        if !self.is_catching_up {
+            self.log_conflicts((now, at), replica, names);
+        }
+        self.log_held((now, at), names);
+    }
+
+    fn log_held(&mut self, (now, at): Now, names: &Names) {
+        self.throttle.flush(now, names).into_iter().for_each(|row| self.log.publish(at, row));
+    }
+
+    pub(super) fn close(&mut self, (now, at): Now, replica: &Replica, names: &Names) {
+        self.log_conflicts((now, at), replica, names);
+        self.throttle.close(names).into_iter().for_each(|row| self.log.publish(at, row));
+    }
+
+    fn log_conflicts(&mut self, now: Now, replica: &Replica, names: &Names) {
+        let mut more = std::mem::take(&mut self.more_conflicts);
+        for key in std::mem::take(&mut self.conflicts) {
+            if let Some((key, conflict)) = replica.conflict(&key) {
+                let row = conflict_row(&key, &conflict, names).with_suppressed(std::mem::take(&mut more));
+                self.offer(now, Kind::Other, row);
+            }
+        }
+    }
+}
+
+fn with_key(row: Row, key: &Key) -> Row {
+    let fields: Vec<&str> = key.fields().collect();
+    row.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
+}
+
+/// Names the authors of concurrent values, never the values.
+fn conflict_row(key: &Key, conflict: &Conflict, names: &Names) -> Row {
+    let row = with_key(Row::new(Level::Warn, "conflict"), key);
+    let row = match conflict {
+        Conflict::Values(siblings) => {
+            let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);
+            row.with_some("shown", authors.next().map(|id| names.label(id)))
+                .with_names("also", authors, names)
+        }
+        Conflict::Kinds(kinds) => {
+            row.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
+        }
+    };
+    // Another member chooses the key, so a command that a person may paste has it only if a shell leaves it alone.
+    let is_plain = |name: &str| {
+        !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
+    };
+    let command = match is_plain(key.root_str()) && key.fields().all(is_plain) {
+        true => format!("chinwag get {} --siblings", in_command(key)),
+        false => "chinwag keys --conflicts".to_owned(),
+    };
+    row.with("try", command)
+}

@@ -1,0 +1,209 @@
+//! The open door: a swarm of its own, for programs that are no members.
+//!
+//! It has a key of its own, so that nobody mistakes it for the node: what the door signs or serves says nothing about
+//! membership. Behind it there are identify, ping and Kademlia, and nothing else; it answers and never dials. Its routing
+//! table stays empty, so it lists no closer peers: members are nobody's business outside, and where other members'
+//! doors are is not announced yet.
+
+use super::attended::Attended;
+use super::disk::{self, Disk};
+use super::guests::{DoorShelf, Guests};
+use super::meter::Meter;
+use super::refusals::{Reason, Refusals};
+use super::store::Store;
+use super::threshold::Threshold;
+use super::{Records, config};
+use crate::clock;
+use crate::events::observe::Row;
+use crate::lock;
+use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind, OpenDoor};
+use chinwag_base::limits::{DOOR_IDLE_MS_MAX, DOOR_STREAMS_MAX};
+use chinwag_base::{Address, Keypair};
+use chinwag_dht::BlobHash;
+use futures::StreamExt;
+use libp2p::swarm::{ListenError, NetworkBehaviour, Swarm, SwarmEvent};
+use libp2p::{PeerId, Transport, identify, ping, swarm};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval};
+
+/// How long a stranger may take to encrypt its connection.
+const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// How often blobs that have ended are dropped.
+const EXPIRE_EVERY: Duration = Duration::from_secs(60);
+
+/// A running door. It closes with [`Door::close`], or when it is dropped.
+pub(crate) struct Door {
+    me: PeerId,
+    guests: Arc<Mutex<Guests>>,
+    refusals: Refusals,
+    shared: Arc<Shared>,
+    stop: watch::Sender<bool>,
+    task: Mutex<Option<(tokio::task::JoinHandle<()>, JoinHandle<()>)>>,
+}
+
+/// What the task tells the status.
+struct Shared {
+    listening: Mutex<Listening>,
+    inside: AtomicUsize,
+}
+
+#[derive(NetworkBehaviour)]
+struct Behaviour {
+    // First, so that nothing is made for a connection that is not let in.
+    threshold: Threshold,
+    identify: identify::Behaviour,
+    ping: ping::Behaviour,
+    kad: Attended<DoorShelf>,
+}
+
+struct Task {
+    swarm: Swarm<Behaviour>,
+    guests: Arc<Mutex<Guests>>,
+    disk: Disk,
+    refusals: Refusals,
+    shared: Arc<Shared>,
+}
+
+impl Door {
+    /// Reads the guests' blobs from the file at `path` and binds every listener; when it returns, programs may connect. The
+    /// door has a key of its own, and `records` are the members'.
+    ///
+    /// # Errors
+    /// If an address is taken, or the file cannot be used. Nothing is left running.
+    pub(crate) async fn open(
+        keypair: &Keypair,
+        listen: &[Address],
+        path: &Path,
+        records: Records,
+    ) -> Result<Self, Failure> {
+        let tell = records.tell.clone();
+        let (guests, disk, writer) = disk::open(path, clock::wall(), tell.clone())?;
+        let guests = Arc::new(Mutex::new(guests));
+        let refusals = Refusals::new("door", tell.clone());
+        let shelf = DoorShelf {
+            me: keypair.id(),
+            guests: guests.clone(),
+            disk: disk.clone(),
+            shelf: records.shelf,
+            meter: Mutex::new(Meter::new(Instant::now())),
+        };
+        let mut swarm = swarm(keypair, Store::new(shelf, refusals.clone()))
+            .map_err(|why| Failure::new(Kind::Internal, "the open door cannot be set up").because(why))?;
+        let me = *swarm.local_peer_id();
+        let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
+            Failure::new(Kind::Taken, format!("the open door cannot listen on {address}"))
+                .because(error.to_string())
+                .hint("another address: --open IP:PORT (port 0: any free one)")
+        })?;
+        let shared = Arc::new(Shared { listening: Mutex::new(listening), inside: AtomicUsize::new(0) });
+        let (stop, stopped) = watch::channel(false);
+        let task =
+            Task { swarm, guests: guests.clone(), disk, refusals: refusals.clone(), shared: shared.clone() };
+        let task = Mutex::new(Some((tokio::spawn(task.run(stopped)), writer)));
+        let door = Door { me, guests, refusals, shared, stop, task };
+        let addresses = door.status().addresses.join(" ");
+        tell.tell(
+            Row::new(Level::Info, "door.opened").with("peer", me.to_base58()).with("addresses", addresses),
+        );
+        Ok(door)
+    }
+
+    /// What `GET /v1/status` says of the door.
+    pub(crate) fn status(&self) -> OpenDoor {
+        let guests = lock(&self.guests);
+        let listening = lock(&self.shared.listening);
+        let usable = listening.0.iter().filter(|address| address.is_usable());
+        OpenDoor {
+            peer: self.me.to_base58(),
+            addresses: usable.map(|address| format!("{address}/p2p/{}", self.me)).collect(),
+            connections: self.shared.inside.load(Ordering::Relaxed) as u64,
+            records: guests.len() as u64,
+            bytes: guests.bytes() as u64,
+            refused: self.refusals.counts(),
+        }
+    }
+
+    /// A blob that came in through the door, for the overlay to read.
+    pub(crate) fn get(&self, hash: &BlobHash) -> Option<Arc<[u8]>> {
+        lock(&self.guests).get(hash, clock::wall())
+    }
+
+    /// Closes every connection and the file. What was put is on the disk when this returns.
+    pub(crate) async fn close(&self) {
+        self.stop.send_replace(true);
+        let task = lock(&self.task).take();
+        if let Some((task, writer)) = task {
+            let _ended = task.await;
+            // The writer ends once the task has dropped its end of the channel.
+            let _joined = tokio::task::spawn_blocking(move || writer.join()).await;
+        }
+    }
+}
+
+fn swarm(keypair: &Keypair, store: Store<DoorShelf>) -> Result<Swarm<Behaviour>, String> {
+    let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
+    let me = key.public().to_peer_id();
+    let transport = bare_within(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
+    // A stranger that opens a socket and says nothing must not keep its place.
+    let transport = libp2p::core::transport::timeout::TransportTimeout::new(
+        transport,
+        Duration::from_millis(HANDSHAKE_MS_MAX),
+    );
+    let identify = identify::Config::new("/chinwag/door/1".to_owned(), key.public())
+        .with_agent_version(AGENT.to_owned())
+        .with_cache_size(0);
+    let behaviour = Behaviour {
+        threshold: Threshold::default(),
+        identify: identify::Behaviour::new(identify),
+        ping: ping::Behaviour::default(),
+        kad: Attended::new(me, store, config()),
+    };
+    let config = swarm::Config::with_tokio_executor()
+        .with_idle_connection_timeout(Duration::from_millis(DOOR_IDLE_MS_MAX))
+        .with_max_negotiating_inbound_streams(DOOR_STREAMS_MAX);
+    Ok(Swarm::new(transport.boxed(), behaviour, me, config))
+}
+
+impl Task {
+    async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+        let mut expire = interval(EXPIRE_EVERY);
+        expire.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                event = self.swarm.select_next_some() => self.on_event(event),
+                _ = expire.tick() => {
+                    let ended = lock(&self.guests).expire(clock::wall());
+                    self.disk.remove(ended);
+                }
+                // True, or nobody holds the door any more.
+                _ = stopped.wait_for(|stop| *stop) => return,
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        lock(&self.shared.listening).follow(&event);
+        match event {
+            SwarmEvent::IncomingConnectionError {
+                send_back_addr,
+                error: ListenError::Denied { cause },
+                ..
+            } => {
+                if let Ok(reason) = cause.downcast::<Reason>() {
+                    self.refusals.connection(send_back_addr.to_string(), reason);
+                }
+            }
+            SwarmEvent::ConnectionEstablished { .. } | SwarmEvent::ConnectionClosed { .. } => {
+                self.shared.inside.store(self.swarm.behaviour().threshold.inside(), Ordering::Relaxed);
+            }
+            _ => {}
+        }
+    }
+}

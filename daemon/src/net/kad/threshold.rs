@@ -1,0 +1,167 @@
+//! How many strangers stand at the open door, and how many are inside.
+//!
+//! A behaviour that speaks nothing and only counts: all connections, those still being encrypted, those of one peer and
+//! those from one IP address. And it lets the swarm dial nobody: the door answers, it does not call.
+
+use super::refusals::Reason;
+use crate::net::transport::from_multiaddr;
+use chinwag_base::limits::{
+    DOOR_CONNECTIONS_MAX, DOOR_CONNECTIONS_PER_IP_MAX, DOOR_CONNECTIONS_PER_PEER_MAX, DOOR_PENDING_MAX,
+};
+use libp2p::core::Endpoint;
+use libp2p::core::transport::PortUse;
+use libp2p::swarm::behaviour::FromSwarm;
+use libp2p::swarm::{
+    ConnectionDenied, ConnectionId, NetworkBehaviour, THandlerInEvent, THandlerOutEvent, ToSwarm, dummy,
+};
+use libp2p::{Multiaddr, PeerId};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::task::{Context, Poll};
+
+const NO_DIALS: &str = "the open door dials nobody";
+
+/// All connections, each with its IP address, and with its peer once it is encrypted.
+#[derive(Default)]
+pub(super) struct Threshold(HashMap<ConnectionId, (Option<IpAddr>, Option<PeerId>)>);
+
+impl Threshold {
+    fn count(&self, is_counted: impl Fn(&(Option<IpAddr>, Option<PeerId>)) -> bool) -> usize {
+        self.0.values().filter(|connection| is_counted(connection)).count()
+    }
+
+    pub(super) fn inside(&self) -> usize {
+        self.count(|(_, peer)| peer.is_some())
+    }
+
+    fn knock(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), Reason> {
+        if self.0.len() >= DOOR_CONNECTIONS_MAX {
+            Err(Reason::Connections)
+        } else if self.count(|(_, peer)| peer.is_none()) >= DOOR_PENDING_MAX {
+            Err(Reason::Pending)
+        } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= DOOR_CONNECTIONS_PER_IP_MAX {
+            Err(Reason::IpConnections)
+        } else {
+            self.0.insert(id, (ip, None));
+            Ok(())
+        }
+    }
+
+    fn enter(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), Reason> {
+        let (ip, _) = self.0.remove(&id).unwrap_or_default();
+        if self.count(|(_, known)| *known == Some(peer)) >= DOOR_CONNECTIONS_PER_PEER_MAX {
+            return Err(Reason::PeerConnections);
+        }
+        self.0.insert(id, (ip, Some(peer)));
+        Ok(())
+    }
+}
+
+impl NetworkBehaviour for Threshold {
+    type ConnectionHandler = dummy::ConnectionHandler;
+    type ToSwarm = Infallible;
+
+    fn handle_pending_inbound_connection(
+        &mut self,
+        id: ConnectionId,
+        _local: &Multiaddr,
+        from: &Multiaddr,
+    ) -> Result<(), ConnectionDenied> {
+        let ip = from_multiaddr(from).map(|address| address.socket.ip());
+        self.knock(id, ip).map_err(ConnectionDenied::new)
+    }
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        id: ConnectionId,
+        peer: PeerId,
+        _local: &Multiaddr,
+        _from: &Multiaddr,
+    ) -> Result<dummy::ConnectionHandler, ConnectionDenied> {
+        self.enter(id, peer).map(|()| dummy::ConnectionHandler).map_err(ConnectionDenied::new)
+    }
+
+    fn handle_pending_outbound_connection(
+        &mut self,
+        _id: ConnectionId,
+        _peer: Option<PeerId>,
+        _addresses: &[Multiaddr],
+        _role: Endpoint,
+    ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
+        Err(ConnectionDenied::new(NO_DIALS))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _id: ConnectionId,
+        _peer: PeerId,
+        _to: &Multiaddr,
+        _role: Endpoint,
+        _port: PortUse,
+    ) -> Result<dummy::ConnectionHandler, ConnectionDenied> {
+        Err(ConnectionDenied::new(NO_DIALS))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        match event {
+            FromSwarm::ListenFailure(failure) => self.0.remove(&failure.connection_id),
+            FromSwarm::ConnectionClosed(closed) => self.0.remove(&closed.connection_id),
+            _ => None,
+        };
+    }
+
+    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: THandlerOutEvent<Self>) {
+        match event {}
+    }
+
+    fn poll(&mut self, _cx: &mut Context<'_>) -> Poll<ToSwarm<Infallible, THandlerInEvent<Self>>> {
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(n: usize) -> ConnectionId {
+        ConnectionId::new_unchecked(n)
+    }
+
+    fn ip(n: u8) -> Option<IpAddr> {
+        Some(IpAddr::from([10, 0, 0, n]))
+    }
+
+    #[test]
+    fn each_limit_holds_and_opens_again() {
+        let mut threshold = Threshold::default();
+        for n in 0..DOOR_PENDING_MAX {
+            assert_eq!(threshold.knock(id(n), ip(n as u8)), Ok(()));
+        }
+        assert_eq!(threshold.knock(id(99), ip(99)), Err(Reason::Pending));
+        threshold.0.remove(&id(0));
+        let (one, at) = (PeerId::random(), id(100));
+        assert_eq!(threshold.knock(at, ip(100)), Ok(()));
+        assert_eq!(threshold.enter(at, one), Ok(()));
+        threshold.0.retain(|id, _| *id == at);
+
+        // One peer, then one address, then all.
+        let mut enter =
+            |n: usize, ip, peer| threshold.knock(id(n), ip).and_then(|()| threshold.enter(id(n), peer));
+        for n in 1..DOOR_CONNECTIONS_PER_PEER_MAX {
+            assert_eq!(enter(200 + n, ip(1), one), Ok(()));
+        }
+        assert_eq!(enter(300, ip(2), one), Err(Reason::PeerConnections));
+        for n in 0..DOOR_CONNECTIONS_PER_IP_MAX {
+            assert_eq!(enter(400 + n, ip(3), PeerId::random()), Ok(()));
+        }
+        assert_eq!(enter(500, ip(3), PeerId::random()), Err(Reason::IpConnections));
+        let inside = DOOR_CONNECTIONS_PER_PEER_MAX + DOOR_CONNECTIONS_PER_IP_MAX;
+        for n in inside..DOOR_CONNECTIONS_MAX {
+            assert_eq!(enter(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
+        }
+        assert_eq!(enter(700, ip(200), PeerId::random()), Err(Reason::Connections));
+        threshold.0.remove(&at);
+        assert_eq!(threshold.knock(id(700), ip(200)), Ok(()));
+    }
+}

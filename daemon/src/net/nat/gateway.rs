@@ -1,0 +1,177 @@
+//! Port mappings at the default gateway, by PCP (RFC 6887), NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
+
+use crate::net::transport::ROUTES;
+use chinwag_base::Address;
+use chinwag_base::address::Transport;
+use crab_nat::{InternetProtocol, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig, natpmp};
+use igd_next::aio::Gateway;
+use igd_next::aio::tokio::{Tokio, search_gateway};
+use igd_next::{PortMappingProtocol, SearchOptions};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU16;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The lifetime that is asked for (RFC 6886, section 3.3). The mapping of a killed process ends after it.
+const LIFETIME_S: u32 = 7_200;
+/// Three datagrams within two seconds.
+const RETRIES: TimeoutConfig =
+    TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
+/// A search, which a router may delay by three seconds, and four HTTP requests.
+const UPNP_WITHIN: Duration = Duration::from_secs(5);
+/// The mapping's name in the router's list.
+const DESCRIPTION: &str = "chinwag";
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The router of the default route.
+pub(super) fn default() -> Option<Ipv4Addr> {
+    default_in(&std::fs::read_to_string(ROUTES).ok()?)
+}
+
+fn default_in(routes: &str) -> Option<Ipv4Addr> {
+    let route = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, "00000000", gateway, _, _, _, metric, "00000000", ..] => {
+            Some((metric.parse::<u32>().ok()?, u32::from_str_radix(gateway, 16).ok()?))
+        }
+        _ => None,
+    };
+    let (_, gateway) = routes.lines().filter_map(route).min()?;
+    (gateway != 0).then(|| gateway.to_ne_bytes().into())
+}
+
+/// One port that the router forwards.
+pub(super) struct MappedPort {
+    internal: Address,
+    external: SocketAddr,
+    by: By,
+}
+
+enum By {
+    /// PCP, or NAT-PMP if the router has answered that it knows only that.
+    Pcp(PortMapping),
+    Upnp(Box<Gateway<Tokio>>),
+}
+
+impl MappedPort {
+    /// Asks `router` to forward a port to `internal`, if possible the one of the same number.
+    pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, String> {
+        // In turn: a router that knows both would map the port twice.
+        let pcp = match Self::by_pcp(router, internal).await {
+            Ok(mapped) => return Ok(mapped),
+            Err(error) => error,
+        };
+        let upnp = timeout(UPNP_WITHIN, Self::by_upnp(router, internal))
+            .await
+            .unwrap_or_else(|_| Err("no answer".into()));
+        upnp.map_err(|upnp| format!("PCP and NAT-PMP: {pcp}; UPnP: {upnp}"))
+    }
+
+    async fn by_pcp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+        let port = NonZeroU16::try_from(internal.socket.port())?;
+        let protocol = match internal.transport {
+            Transport::Tcp => InternetProtocol::Tcp,
+            Transport::Quic => InternetProtocol::Udp,
+        };
+        let options = PortMappingOptions {
+            external_port: Some(port),
+            lifetime_seconds: Some(LIFETIME_S),
+            timeout_config: Some(RETRIES),
+        };
+        let mapping = PortMapping::new(router.into(), internal.socket.ip(), protocol, port, options).await?;
+        Ok(MappedPort { internal, external: external_of(&mapping).await?, by: By::Pcp(mapping) })
+    }
+
+    async fn by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+        let mut options = SearchOptions::default();
+        options.bind_addr.set_ip(internal.socket.ip());
+        let gateway = search_gateway(options).await?;
+        if gateway.addr.ip() != router {
+            return Err(format!("{} has answered, which is not the router", gateway.addr.ip()).into());
+        }
+        let mut external = SocketAddr::new(gateway.get_external_ip().await?, internal.socket.port());
+        let (protocol, to) = (upnp_protocol(internal), internal.socket);
+        if gateway.add_port(protocol, external.port(), to, LIFETIME_S, DESCRIPTION).await.is_err() {
+            external.set_port(gateway.add_any_port(protocol, to, LIFETIME_S, DESCRIPTION).await?);
+        }
+        Ok(MappedPort { internal, external, by: By::Upnp(Box::new(gateway)) })
+    }
+
+    /// Begins the lifetime anew. The external address may change.
+    pub(super) async fn renew(&mut self) -> Result<(), Error> {
+        match &mut self.by {
+            By::Pcp(mapping) => {
+                mapping.renew().await?;
+                self.external = external_of(mapping).await?;
+            }
+            By::Upnp(gateway) => {
+                let (protocol, to) = (upnp_protocol(self.internal), self.internal.socket);
+                gateway.add_port(protocol, self.external.port(), to, LIFETIME_S, DESCRIPTION).await?;
+                self.external.set_ip(gateway.get_external_ip().await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the mapping. If that fails, it ends with its lifetime.
+    pub(super) async fn delete(self) {
+        match self.by {
+            By::Pcp(mapping) => drop(mapping.try_drop().await),
+            By::Upnp(gateway) => {
+                drop(gateway.remove_port(upnp_protocol(self.internal), self.external.port()).await)
+            }
+        }
+    }
+
+    pub(super) fn internal(&self) -> Address {
+        self.internal
+    }
+
+    pub(super) fn external(&self) -> Address {
+        Address::new(self.internal.transport, self.external)
+    }
+
+    /// The lifetime that the router has granted.
+    pub(super) fn lifetime(&self) -> Duration {
+        let granted = if let By::Pcp(mapping) = &self.by { mapping.lifetime() } else { LIFETIME_S };
+        Duration::from_secs(granted.into())
+    }
+
+    pub(super) fn protocol(&self) -> &'static str {
+        match &self.by {
+            By::Pcp(mapping) if matches!(mapping.mapping_type(), PortMappingType::NatPmp) => "NAT-PMP",
+            By::Pcp(_) => "PCP",
+            By::Upnp(_) => "UPnP",
+        }
+    }
+}
+
+async fn external_of(mapping: &PortMapping) -> Result<SocketAddr, Error> {
+    let ip = match mapping.mapping_type() {
+        PortMappingType::Pcp { external_ip, .. } => external_ip.to_canonical(),
+        PortMappingType::NatPmp => natpmp::external_address(mapping.gateway(), Some(RETRIES)).await?.into(),
+    };
+    Ok(SocketAddr::new(ip, mapping.external_port().get()))
+}
+
+fn upnp_protocol(address: Address) -> PortMappingProtocol {
+    match address.transport {
+        Transport::Tcp => PortMappingProtocol::TCP,
+        Transport::Quic => PortMappingProtocol::UDP,
+    }
+}
+
+#[cfg(all(test, target_endian = "little"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_route_with_the_lowest_metric_names_the_router() {
+        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU\n\
+                      wlan0 00000000 0100000A 0003 0 0 600 00000000 0\n\
+                      eth0 00000000 0101A8C0 0003 0 0 100 00000000 0\n\
+                      eth0 0001A8C0 00000000 0001 0 0 0 00FFFFFF 0\n";
+        assert_eq!(default_in(routes), Some(Ipv4Addr::new(192, 168, 1, 1)));
+        assert_eq!(default_in("tun0 00000000 00000000 0001 0 0 0 00000000 0"), None);
+    }
+}

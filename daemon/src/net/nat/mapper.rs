@@ -1,0 +1,160 @@
+//! The task that keeps the listening ports mapped at the router.
+//!
+//! It asks only once a member in another network has had no direct connection for a few seconds, so never in an overlay on one LAN.
+//! The mapping then stays until the daemon ends or the machine moves.
+
+use super::exposure::{Exposure, Mapping};
+use super::gateway::{self, MappedPort};
+use crate::engine::gauges::Gauges;
+use crate::events::observe::Row;
+use crate::lock;
+use crate::net::kad::Teller;
+use crate::net::transport::source_for;
+use chinwag_api::event::Level;
+use chinwag_base::{Address, Moment};
+use chinwag_membership::{Membership, Route};
+use futures::future::join_all;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+/// How long a direct connection is missing before the router is asked: enough for a knock.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Longest interval of requests, after a refusal and between renewals. A router forgets its mappings when it restarts.
+const INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// Shortest interval of renewals (RFC 6887, section 11.2.1).
+const INTERVAL_MIN: Duration = Duration::from_secs(4);
+/// How long the end of the daemon waits for the router.
+const DELETE_WITHIN: Duration = Duration::from_secs(1);
+
+/// The driver's handle.
+pub(crate) struct Mapper {
+    missing_since: Option<Moment>,
+    wanted: watch::Sender<bool>,
+    moved: Arc<Notify>,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Mapper {
+    /// Starts the task, which puts its results into the gauges' [`Exposure`].
+    pub(crate) fn start(gauges: Arc<Mutex<Gauges>>, log: Teller) -> Self {
+        let (wanted, is_wanted) = watch::channel(false);
+        let (stop, stopped) = oneshot::channel();
+        let moved = Arc::new(Notify::new());
+        let mut task = Task { gauges, log, is_wanted, moved: moved.clone(), ports: Vec::new() };
+        let task = tokio::spawn(async move {
+            tokio::select! {
+                () = task.run() => {}
+                _ = stopped => {}
+            }
+            join_all(task.ports.into_iter().map(MappedPort::delete)).await;
+        });
+        Mapper { missing_since: None, wanted, moved, stop, task }
+    }
+
+    /// Decides whether a mapping is needed. Call it about once a second.
+    pub(crate) fn follow(&mut self, now: Moment, membership: &Membership, exposure: &Exposure) {
+        let is_missing = exposure.open().is_none() && lacks_direct(membership, exposure);
+        self.missing_since = is_missing.then(|| self.missing_since.unwrap_or(now));
+        let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= PATIENCE);
+        self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
+    }
+
+    /// The router may be another one.
+    pub(crate) fn on_moved(&self) {
+        self.moved.notify_one();
+    }
+
+    /// Deletes the mapping.
+    pub(crate) async fn stop(self) {
+        drop(self.stop);
+        let _late = timeout(DELETE_WITHIN, self.task).await;
+    }
+}
+
+/// Whether a member in another network has no direct connection. One that isn't alive counts only if none is connected: otherwise
+/// it is more likely to be switched off than out of reach.
+fn lacks_direct(membership: &Membership, exposure: &Exposure) -> bool {
+    let elsewhere = membership.records().filter(|record| {
+        exposure.is_elsewhere(&record.statement().addresses)
+            && record.id() != membership.me()
+            && membership.admits(record)
+    });
+    let is_cut_off = || !membership.connected().any(|peer| membership.route(&peer) == Some(Route::Internet));
+    elsewhere.map(|record| record.id()).any(|id| match membership.route(&id) {
+        Some(route) => matches!(route, Route::Relay(_)),
+        None => membership.is_dialled(&id) && (is_cut_off() || membership.is_alive(&id)),
+    })
+}
+
+struct Task {
+    gauges: Arc<Mutex<Gauges>>,
+    log: Teller,
+    is_wanted: watch::Receiver<bool>,
+    moved: Arc<Notify>,
+    ports: Vec<MappedPort>,
+}
+
+impl Task {
+    async fn run(&mut self) {
+        let mut last_refusal = None;
+        while self.is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+            let refusal = self.request().await.err();
+            let is_new = std::mem::replace(&mut last_refusal, refusal.clone()) != refusal;
+            if let Some(why) = refusal {
+                // The request is repeated as long as a member is missing.
+                let level = if is_new { Level::Info } else { Level::Debug };
+                self.log.tell(Row::new(level, "port.refused").with("why", why));
+                lock(&self.gauges).exposure.map(Mapping::Refused);
+                let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
+            }
+            while let Some(first) = self.ports.first() {
+                let mapped = self.ports.iter().map(MappedPort::external).collect();
+                lock(&self.gauges).exposure.map(Mapping::Granted(first.protocol(), mapped));
+                let interval = (first.lifetime() / 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
+                let _elapsed = timeout(interval, self.moved.notified()).await;
+                self.renew().await;
+            }
+            lock(&self.gauges).exposure.map(Mapping::Unasked);
+        }
+    }
+
+    fn listening(&self) -> Vec<Address> {
+        lock(&self.gauges).exposure.listening().to_vec()
+    }
+
+    /// Maps the listening ports on the router's network. Fails if none is mapped.
+    async fn request(&mut self) -> Result<(), String> {
+        let router = gateway::default().ok_or("this machine has no default route to a router")?;
+        let source = source_for(router.into());
+        let internal = self.listening().into_iter().filter(|own| Some(own.socket.ip()) == source);
+        let mut why = "the daemon doesn't listen on the router's network".to_owned();
+        for result in join_all(internal.map(|own| MappedPort::request(router, own))).await {
+            match result {
+                Ok(port) => {
+                    let row =
+                        Row::new(Level::Info, "port.mapped").with("address", port.external().to_string());
+                    self.log.tell(row.with("by", port.protocol()));
+                    self.ports.push(port);
+                }
+                Err(error) => why = error,
+            }
+        }
+        if self.ports.is_empty() { Err(why) } else { Ok(()) }
+    }
+
+    /// Renews all ports, or else drops all of them, so that they are requested anew.
+    async fn renew(&mut self) {
+        let listening = self.listening();
+        if !self.ports.iter().all(|port| listening.contains(&port.internal())) {
+            // Their router is out of reach.
+            self.ports.clear();
+        }
+        if join_all(self.ports.iter_mut().map(MappedPort::renew)).await.iter().any(Result::is_err) {
+            join_all(self.ports.drain(..).map(MappedPort::delete)).await;
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Notes: the addresses of one member for one other member, as a mutable item of the BitTorrent DHT (BEP 44).
+//!
+//! The item's key and its encryption are derived from the secret that the two node keys share, the direction and the day. No third
+//! party, member or not, can find, read or forge a note, or link the notes of two days by their keys.
+
+use chacha20poly1305::aead::Aead;
+use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use chinwag_base::limits::ADDRESSES_MAX;
+use chinwag_base::{Address, Keypair, NodeId, WallTime, codec};
+use mainline::{MutableItem, SigningKey};
+
+pub(crate) const DAY_MS: u64 = 86_400_000;
+/// BEP 44's limit.
+const ITEM_BYTES_MAX: usize = 1_000;
+const NONCE_BYTES: usize = 24;
+/// A note is padded to a random length, which shows neither its program nor the number of addresses.
+const PADDED_BYTES: std::ops::Range<usize> = 460..900;
+
+/// The keys of the notes from one member to another on one day.
+pub(crate) struct Keys {
+    item: SigningKey,
+    cipher: XChaCha20Poly1305,
+}
+
+impl Keys {
+    /// `author` is this node or `peer`. `None` if `peer` is no valid key.
+    pub(crate) fn new(me: &Keypair, peer: &NodeId, author: &NodeId, day: u64) -> Option<Self> {
+        let material = [&me.shared_secret(peer)?[..], author.as_bytes(), &day.to_be_bytes()].concat();
+        Some(Keys {
+            item: SigningKey::from_bytes(&blake3::derive_key("chinwag 2026 meeting place item", &material)),
+            cipher: XChaCha20Poly1305::new(
+                &blake3::derive_key("chinwag 2026 meeting place cipher", &material).into(),
+            ),
+        })
+    }
+
+    /// The public key under which the DHT stores the note.
+    pub(crate) fn public(&self) -> [u8; 32] {
+        self.item.verifying_key().to_bytes()
+    }
+
+    pub(crate) fn seal(&self, addresses: &[Address], now: WallTime) -> MutableItem {
+        let addresses = &addresses[..addresses.len().min(ADDRESSES_MAX)];
+        let padding = vec![0u8; rand::random_range(PADDED_BYTES) - codec::encode(&addresses).len()];
+        let nonce: [u8; NONCE_BYTES] = rand::random();
+        let sealed = self.cipher.encrypt(&nonce.into(), &codec::encode(&(addresses, padding))[..]);
+        let sealed = sealed.expect("a ciphertext, because only a text of gigabytes is refused");
+        MutableItem::new(
+            self.item.clone(),
+            &[&nonce[..], &sealed].concat(),
+            (now.unix_ms() / 1_000) as i64,
+            None,
+        )
+    }
+
+    /// The addresses in an item's value; `None` if it wasn't sealed with these keys.
+    pub(crate) fn open(&self, value: &[u8]) -> Option<Vec<Address>> {
+        let (nonce, sealed) = value.split_first_chunk::<NONCE_BYTES>()?;
+        let plain = self.cipher.decrypt(nonce.into(), sealed).ok()?;
+        // The codec counts a small number as its eight bytes.
+        let (addresses, _padding) =
+            codec::decode::<{ 2 * ITEM_BYTES_MAX }, (Vec<Address>, Vec<u8>)>(&plain).ok()?;
+        Some(addresses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_reader_finds_and_opens_a_note() {
+        let [bob, cyn, eve] = [1, 2, 3].map(|n| Keypair::from_secret([n; 32]));
+        let keys =
+            |me, peer: &Keypair, author: &Keypair, day| Keys::new(me, &peer.id(), &author.id(), day).unwrap();
+        for count in 0..=ADDRESSES_MAX {
+            let addresses = vec!["/ip6/2001:db8::1/udp/7171/quic-v1".parse().unwrap(); count];
+            let item = keys(&bob, &cyn, &bob, 7).seal(&addresses, WallTime::from_unix_ms(7 * DAY_MS));
+            assert!((500..950).contains(&item.value().len()));
+            let reader = keys(&cyn, &bob, &bob, 7);
+            assert_eq!((&reader.public(), reader.open(item.value())), (item.key(), Some(addresses)));
+            assert_eq!(reader.open(&item.value()[..count * 20]), None);
+            for other in [keys(&eve, &bob, &bob, 7), keys(&cyn, &bob, &cyn, 7), keys(&cyn, &bob, &bob, 8)] {
+                assert!(other.public() != *item.key() && other.open(item.value()).is_none());
+            }
+        }
+        assert!(
+            Keys::new(&bob, &NodeId::from_bytes([0; 32]), &bob.id(), 7).is_none(),
+            "a key of small order"
+        );
+    }
+}

@@ -1,0 +1,108 @@
+//! How this machine is reached, in words: a line for `status`, and findings for `doctor`.
+
+use super::exposure::{Exposure, Mapping};
+use crate::config::PORT;
+use crate::events::observe::Observer;
+use chinwag_api::{Finding, ReachKind, Reachability};
+use chinwag_base::{Address, Moment};
+use chinwag_membership::{Route, State};
+use chinwag_node::Node;
+use std::collections::BTreeMap;
+
+/// Members that one list names.
+const NAMED_MAX: usize = 3;
+
+/// This machine's exposure, and the members without a direct connection.
+pub(crate) struct Report {
+    exposure: Exposure,
+    /// The names of relayed members, by the name of their relay.
+    relayed: BTreeMap<String, Vec<String>>,
+    /// Live members in other networks that no dial reaches.
+    unreached: Vec<String>,
+    /// Whether a member in another network is down.
+    misses_one: bool,
+    /// Whether a live member has an open address.
+    knows_open: bool,
+}
+
+impl Report {
+    pub(crate) fn new(exposure: Exposure, node: &Node, observer: &Observer, now: Moment) -> Self {
+        let (relayed, unreached, misses_one, knows_open) = Default::default();
+        let mut report = Report { exposure, relayed, unreached, misses_one, knows_open };
+        let membership = node.membership();
+        for member in membership.members(now).filter(|member| member.id != membership.me()) {
+            let name = observer.name(&member.id);
+            report.knows_open |= member.state.is_present() && member.addresses.iter().any(Address::is_open);
+            match membership.route(&member.id) {
+                Some(Route::Relay(relay)) => {
+                    report.relayed.entry(observer.name(&relay)).or_default().push(name)
+                }
+                None if report.exposure.is_elsewhere(&member.addresses) => match member.state {
+                    State::Alive if membership.is_dialled(&member.id) => report.unreached.push(name),
+                    state => report.misses_one |= state == State::Down,
+                },
+                _ => {}
+            }
+        }
+        report
+    }
+
+    /// `None` for a daemon that listens on loopback only.
+    pub(crate) fn reachability(&self) -> Option<Reachability> {
+        if self.exposure.listening().iter().all(Address::is_loopback) {
+            return None;
+        }
+        let kind = self.exposure.kind();
+        let open = self.exposure.open().map(|at| at.to_string()).unwrap_or_default();
+        let mut parts = vec![match kind {
+            ReachKind::Open => format!("open: others connect to {open}"),
+            ReachKind::Public => format!("public address {open}; no member has connected to it yet"),
+            ReachKind::EasyNat => "behind a NAT that opens when both sides dial".into(),
+            ReachKind::HardNat => "behind a hard NAT, which changes ports".into(),
+            ReachKind::NoUdp => "TCP only: UDP seems to be blocked here".into(),
+            ReachKind::Local => "no member outside this network is connected".into(),
+        }];
+        parts.extend(match self.exposure.mapping() {
+            Mapping::Unasked => None,
+            Mapping::Refused => Some("the router maps no port".into()),
+            Mapping::Granted(..) if self.exposure.mapped().next().is_none() => {
+                Some("the router maps a port, but is behind a second NAT".into())
+            }
+            Mapping::Granted(protocol, _) => Some(format!("port mapped by {protocol}")),
+        });
+        parts.extend(self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", list(names))));
+        if !self.unreached.is_empty() {
+            parts.push(format!("no connection to {}", list(&self.unreached)));
+        }
+        Some(Reachability { kind, message: parts.join(" · ") })
+    }
+
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        let Reachability { kind, message } = self.reachability()?;
+        let port = self.exposure.quic_port(true).unwrap_or(PORT);
+        let server = "run one member on a host with a public address, without --no-relay";
+        let is_open = self.exposure.open().is_some();
+        let finding = if !self.unreached.is_empty() || self.misses_one && !self.knows_open && !is_open {
+            Finding::warning("reach", format!("{message} · no member relays"), server)
+        } else if self.relayed.is_empty() {
+            return Some(Finding::good("reach", message));
+        } else {
+            // It works, only more slowly.
+            Finding::good("reach", message)
+        };
+        Some(match kind {
+            ReachKind::Open | ReachKind::NoUdp => finding,
+            ReachKind::Public => finding.hint(format!("allow UDP and TCP port {port} in this machine's firewall")),
+            ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => finding
+                .hint("for direct connections, switch on PCP or UPnP in the router")
+                .hint(format!("forward UDP and TCP port {port} to this machine, and start it with --announce ROUTER_IP:{port}")),
+        })
+    }
+}
+
+fn list(names: &[String]) -> String {
+    let mut names = names.to_vec();
+    names.sort();
+    let more = names.split_off(NAMED_MAX.min(names.len())).len();
+    if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
+}

@@ -1,0 +1,385 @@
+//! The admission exchange on the wire, see [`admission`](super::admission).
+//!
+//! Each message is a length (four bytes, big-endian, checked before anything is allocated), seven bytes of magic, one
+//! byte for the version of this framing, and the message in bincode, which must fill the rest. Other libp2p programs open
+//! their first substream with multistream-select, whose first bytes read as a length of 300 MB: they get no answer.
+
+use super::DialFailure;
+use super::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use super::clocks::ClockReading;
+use chinwag_base::codec;
+use chinwag_base::limits::ADMISSION_BYTES_MAX;
+use chinwag_base::{Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WallTime};
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll};
+
+const MAGIC: &[u8; 7] = b"chinwag";
+/// The version of the framing and of the messages below, independent of [`PROTOCOL_VERSION`].
+const EXCHANGE_VERSION: u8 = 1;
+
+/// The dialler's message.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Hello {
+    pub(super) version_min: u16,
+    pub(super) version_max: u16,
+    pub(super) overlay: OverlayId,
+    /// A random number that changes when the sender has lost all connections to the receiver, for example by a restart or a
+    /// move. The receiver then closes those with the old number, whose end it may not have noticed.
+    pub(super) instance: u64,
+    pub(super) proof: Proof,
+    /// The dialler's clock, which `chinwag doctor` compares on the listener's side; none from a joiner.
+    pub(super) wall: Option<WallTime>,
+}
+
+impl Hello {
+    pub(super) fn new(overlay: OverlayId, instance: u64, proof: Proof) -> Self {
+        let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
+        Hello { version_min, version_max, overlay, instance, proof, wall: None }
+    }
+}
+
+/// The listener's answer.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) enum Answer {
+    Welcome { version: u16, instance: u64, grant: Box<Grant>, issued: Option<Box<Issued>>, wall: WallTime },
+    Refused(RefusalReason),
+    Evicted(Box<Eviction>),
+}
+
+/// A peer as known after the exchange.
+#[derive(Debug, Clone)]
+pub(super) struct Introduced {
+    pub(super) grant: Box<Grant>,
+    pub(super) instance: u64,
+    /// The instance that this end has sent.
+    pub(super) own_instance: u64,
+    /// The reading of its clock, if it sent one.
+    pub(super) clock: Option<ClockReading>,
+}
+
+/// How the listener's side of an exchange ended.
+pub(super) enum Outcome {
+    /// The connection goes to the swarm.
+    Admitted(Introduced),
+    /// A joiner received its grant. The connection is not needed any more.
+    Issued,
+    /// A refusal was sent.
+    Refused(RefusalReason),
+    /// The peer sent no valid message and got no answer.
+    Stranger(RefusalReason),
+}
+
+/// The highest protocol version that a peer and this node support.
+fn common_version(min: u16, max: u16) -> Option<u16> {
+    let version = max.min(PROTOCOL_VERSION);
+    (version >= min.max(PROTOCOL_VERSION_MIN)).then_some(version)
+}
+
+fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; 4];
+    bytes.extend_from_slice(MAGIC);
+    bytes.push(EXCHANGE_VERSION);
+    bytes.extend_from_slice(&codec::encode(message));
+    let len = u32::try_from(bytes.len() - 4).map_err(io::Error::other)?;
+    bytes[..4].copy_from_slice(&len.to_be_bytes());
+    Ok(bytes)
+}
+
+/// Why a message can't be decoded.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Undecodable {
+    /// It is damaged, or of another protocol.
+    Malformed,
+    /// It is of a later version of this exchange.
+    Newer,
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
+    let rest = bytes.strip_prefix(MAGIC).ok_or(Undecodable::Malformed)?;
+    let (version, rest) = rest.split_first().ok_or(Undecodable::Malformed)?;
+    if *version != EXCHANGE_VERSION {
+        return Err(if *version > EXCHANGE_VERSION { Undecodable::Newer } else { Undecodable::Malformed });
+    }
+    codec::decode::<ADMISSION_BYTES_MAX, T>(rest).map_err(|_| Undecodable::Malformed)
+}
+
+async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> io::Result<()> {
+    stream.write_all(&encode(message)?).await?;
+    stream.flush().await
+}
+
+async fn read<T: DeserializeOwned>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Result<T, Undecodable>> {
+    let mut head = [0; 4];
+    stream.read_exact(&mut head).await?;
+    let len = u32::from_be_bytes(head) as usize;
+    if len > ADMISSION_BYTES_MAX - head.len() {
+        return Ok(Err(Undecodable::Malformed));
+    }
+    let mut bytes = vec![0; len];
+    stream.read_exact(&mut bytes).await?;
+    Ok(decode(&bytes))
+}
+
+/// Decodes a stream's first bytes as a dialler's message and as a listener's answer, and encodes them again. For fuzzing.
+pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
+    fn reread<T: Serialize + DeserializeOwned>(mut stream: &[u8]) -> Option<Vec<u8>> {
+        let message = futures::executor::block_on(read::<T>(&mut stream)).ok()?.ok()?;
+        encode(&message).ok()
+    }
+    [reread::<Hello>(bytes), reread::<Answer>(bytes)]
+}
+
+/// Runs `future`, which uses a substream of `muxer`, and polls the muxer, without which no substream makes progress.
+pub(super) async fn drive<T>(
+    muxer: &mut StreamMuxerBox,
+    future: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let mut future = pin!(future);
+    poll_fn(|cx| {
+        // Bounded, because a muxer could report address changes for ever.
+        for _ in 0..16 {
+            if let Poll::Ready(result) = future.as_mut().poll(cx) {
+                return Poll::Ready(result);
+            }
+            match muxer.poll_unpin(cx) {
+                Poll::Ready(Ok(_)) => {}
+                // The substream may still hold data that arrived before the connection ended.
+                Poll::Ready(Err(error)) => return future.as_mut().poll(cx).map_err(|_| error),
+                Poll::Pending => return Poll::Pending,
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await
+}
+
+pub(super) async fn open(muxer: &mut StreamMuxerBox) -> io::Result<SubstreamBox> {
+    stream(muxer, |muxer, cx| muxer.poll_outbound_unpin(cx)).await
+}
+
+/// The next stream that `poll` gives.
+async fn stream(
+    muxer: &mut StreamMuxerBox,
+    poll: fn(&mut StreamMuxerBox, &mut Context<'_>) -> Poll<io::Result<SubstreamBox>>,
+) -> io::Result<SubstreamBox> {
+    poll_fn(|cx| {
+        if let Poll::Ready(stream) = poll(muxer, cx)? {
+            return Poll::Ready(Ok(stream));
+        }
+        let _address_change = muxer.poll_unpin(cx)?;
+        Poll::Pending
+    })
+    .await
+}
+
+/// Sends `hello` and returns the answer. Only its version is checked.
+pub(super) async fn introduce(
+    muxer: &mut StreamMuxerBox,
+    hello: &Hello,
+) -> Result<(u64, WallTime, Box<Grant>, Option<Box<Issued>>), DialFailure> {
+    let mut stream = open(muxer).await?;
+    let answer = drive(muxer, async {
+        write(&mut stream, hello).await?;
+        read::<Answer>(&mut stream).await
+    })
+    .await?;
+    match answer {
+        Ok(Answer::Welcome { version, .. }) if common_version(version, version).is_none() => {
+            Err(DialFailure::Denied(RefusalReason::Version { min: version, max: version }))
+        }
+        Ok(Answer::Welcome { instance, grant, issued, wall, .. }) => Ok((instance, wall, grant, issued)),
+        Ok(Answer::Refused(why)) => Err(DialFailure::Denied(why)),
+        Ok(Answer::Evicted(eviction)) => Err(DialFailure::Evicted(eviction)),
+        Err(_undecodable) => Err(DialFailure::Denied(RefusalReason::Malformed)),
+    }
+}
+
+/// The dialler's side: sends this node's grant and checks the listener's.
+pub(super) async fn dial(
+    muxer: &mut StreamMuxerBox,
+    peer: NodeId,
+    admission: &dyn Admission,
+    instance: u64,
+) -> Result<Introduced, DialFailure> {
+    let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
+    let asked = admission.now();
+    hello.wall = Some(asked);
+    let own_instance = instance;
+    let (instance, theirs, grant, _) = introduce(muxer, &hello).await?;
+    let clock = Some(ClockReading::between(asked, theirs, admission.now()));
+    let admit = admission.admit(peer, Proof::Grant(*grant));
+    match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
+        Admitted::Member(grant) => Ok(Introduced { grant, instance, own_instance, clock }),
+        Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
+    }
+}
+
+/// The listener's side: reads and checks the peer's credential, and answers. With `full` every peer is refused.
+pub(super) async fn listen(
+    muxer: &mut StreamMuxerBox,
+    peer: NodeId,
+    admission: &dyn Admission,
+    instance: u64,
+    full: bool,
+) -> io::Result<(Outcome, SubstreamBox)> {
+    let mut stream = stream(muxer, |muxer, cx| muxer.poll_inbound_unpin(cx)).await?;
+    let outcome = drive(muxer, async {
+        let hello = match read::<Hello>(&mut stream).await? {
+            Ok(hello) => hello,
+            Err(Undecodable::Malformed) => return Ok(Outcome::Stranger(RefusalReason::Malformed)),
+            Err(Undecodable::Newer) => return refuse(&mut stream, our_versions(), our_versions()).await,
+        };
+        if common_version(hello.version_min, hello.version_max).is_none() {
+            let theirs = RefusalReason::Version { min: hello.version_min, max: hello.version_max };
+            return refuse(&mut stream, our_versions(), theirs).await;
+        }
+        match decide(&hello, peer, admission, instance, full).await {
+            Err(why) => {
+                let eviction = match &hello.proof {
+                    Proof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
+                    _ => None,
+                };
+                let Some(eviction) = eviction else { return refuse(&mut stream, why, why).await };
+                write(&mut stream, &Answer::Evicted(eviction)).await?;
+                Ok(Outcome::Refused(why))
+            }
+            Ok((outcome, issued)) => {
+                let version = hello.version_max.min(PROTOCOL_VERSION);
+                let grant = Box::new(admission.grant());
+                let wall = admission.now();
+                write(&mut stream, &Answer::Welcome { version, instance, grant, issued, wall }).await?;
+                Ok(outcome)
+            }
+        }
+    })
+    .await?;
+    Ok((outcome, stream))
+}
+
+fn our_versions() -> RefusalReason {
+    RefusalReason::Version { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION }
+}
+
+/// Sends `told` and returns `kept`: after a version mismatch each side reports the *other* one's versions.
+async fn refuse(
+    stream: &mut (impl AsyncWrite + Unpin),
+    told: RefusalReason,
+    kept: RefusalReason,
+) -> io::Result<Outcome> {
+    write(stream, &Answer::Refused(told)).await?;
+    Ok(Outcome::Refused(kept))
+}
+
+async fn decide(
+    hello: &Hello,
+    peer: NodeId,
+    admission: &dyn Admission,
+    own_instance: u64,
+    full: bool,
+) -> Result<(Outcome, Option<Box<Issued>>), RefusalReason> {
+    // A joiner cannot name the overlay yet.
+    if matches!(hello.proof, Proof::Grant(_)) && hello.overlay != admission.overlay() {
+        return Err(RefusalReason::Foreign);
+    }
+    if full {
+        return Err(RefusalReason::Busy);
+    }
+    let clock = hello.wall.map(|wall| ClockReading::heard(wall, admission.now()));
+    Ok(match admission.admit(peer, hello.proof.clone()).await? {
+        Admitted::Member(grant) => {
+            (Outcome::Admitted(Introduced { grant, instance: hello.instance, own_instance, clock }), None)
+        }
+        Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
+    })
+}
+
+/// Polls the connection until the peer closes it, so that the last message arrives. The caller limits the time.
+pub(super) async fn linger(mut muxer: StreamMuxerBox) {
+    poll_fn(|cx| {
+        while let Poll::Ready(event) = muxer.poll_unpin(cx) {
+            if event.is_err() {
+                return Poll::Ready(());
+            }
+        }
+        // Drops further substreams. On QUIC only this reveals that the connection has ended.
+        while let Poll::Ready(stream) = muxer.poll_inbound_unpin(cx) {
+            if stream.is_err() {
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    })
+    .await;
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use chinwag_base::Keypair;
+    use futures::io::Cursor;
+    use proptest::prelude::*;
+
+    fn hello() -> Hello {
+        let key = Keypair::from_secret([1; 32]);
+        let grant = Grant::by_root(&key, key.id(), chinwag_base::Role::Admin);
+        Hello::new(OverlayId::of_root(&key.id()), 7, Proof::Grant(grant))
+    }
+
+    pub(in crate::net::transport) fn bytes_of(hello: &Hello) -> Vec<u8> {
+        encode(hello).unwrap()
+    }
+
+    #[test]
+    fn a_hello_survives_the_wire_and_nothing_may_follow_it() {
+        let bytes = encode(&hello()).unwrap();
+        assert_eq!(decode::<Hello>(&bytes[4..]), Ok(hello()));
+        let mut longer = bytes[4..].to_vec();
+        longer.push(0);
+        assert_eq!(decode::<Hello>(&longer), Err(Undecodable::Malformed));
+        let mut newer = bytes[4..].to_vec();
+        newer[7] = 2;
+        assert_eq!(decode::<Hello>(&newer), Err(Undecodable::Newer));
+    }
+
+    #[test]
+    fn versions_meet_at_the_highest_common_one() {
+        assert_eq!(common_version(1, 9), Some(PROTOCOL_VERSION));
+        assert_eq!(common_version(PROTOCOL_VERSION + 1, 9), None);
+        assert_eq!(common_version(0, 0), None);
+    }
+
+    #[test]
+    fn the_first_bytes_of_multistream_select_are_no_length_of_ours() {
+        let mut stream = Cursor::new(b"\x13/multistream/1.0.0\n".to_vec());
+        let read = futures::executor::block_on(read::<Hello>(&mut stream)).unwrap();
+        assert_eq!(read, Err(Undecodable::Malformed));
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_decoded_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+            let _ = decode::<Hello>(&bytes);
+            let mut ours = [MAGIC.as_slice(), &[EXCHANGE_VERSION]].concat();
+            ours.extend(bytes);
+            let _ = decode::<Hello>(&ours);
+            let _ = decode::<Answer>(&ours);
+        }
+
+        #[test]
+        fn a_damaged_hello_is_no_other_panic(at in 0usize..200, to in any::<u8>()) {
+            let mut bytes = encode(&hello()).unwrap();
+            let at = 4 + at % (bytes.len() - 4);
+            bytes[at] = to;
+            let _ = decode::<Hello>(&bytes[4..]);
+        }
+    }
+}

@@ -1,0 +1,380 @@
+//! The driver's inbox: events, and received frames with a queue for each peer.
+//!
+//! Probes come first, from any peer. Of the peers with other frames, the one that has recently cost the driver least time is
+//! next, so a member that floods others delays mostly itself. A lane whose queue is full isn't read: its frames wait at the
+//! peer, and none is dropped.
+
+use super::Happening;
+use super::connection::Peer;
+use crate::lock;
+use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
+use chinwag_base::{Lane, Moment, NodeId, OverlayId};
+use chinwag_crdt::Verifier;
+use chinwag_node::wire;
+use futures::FutureExt;
+use futures::task::AtomicWaker;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// Queued connections, dials and refusals. When the queue is full, the swarm waits.
+const INBOX_EVENTS_MAX: usize = 256;
+/// Probes delivered in a row while other frames wait, so that a flood of probes can't starve the other lanes.
+const PROBES_IN_A_ROW_MAX: u32 = 64;
+
+/// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
+/// received its `Connected`, and delivered before its `Disconnected`.
+pub(super) type Told = (Happening, Option<Arc<Peer>>);
+
+/// The swarm's sender.
+pub(super) type EventSender = tokio::sync::mpsc::Sender<Told>;
+
+/// The frames of one peer.
+struct Queue {
+    peer: Arc<Peer>,
+    lanes: [VecDeque<Vec<u8>>; 3],
+    /// Bytes of its frames, without probes.
+    bytes: usize,
+    /// Whether one of its lanes waits for room.
+    is_waiting: bool,
+    /// The driver's time for its frames, halved every second.
+    cost: Duration,
+    /// Whether the frames of each lane have to wait.
+    is_paused: [bool; 3],
+}
+
+impl Queue {
+    fn can_deliver(&self, lane: Lane) -> bool {
+        !(self.lanes[lane as usize].is_empty() || self.is_paused[lane as usize])
+    }
+
+    fn is_ready(&self) -> bool {
+        Lane::ALL.into_iter().any(|lane| self.can_deliver(lane))
+    }
+}
+
+#[derive(Default)]
+struct Queues {
+    peers: BTreeMap<NodeId, Queue>,
+    /// The peers with frames that can be delivered.
+    ready: BTreeSet<NodeId>,
+    /// The same of all peers.
+    bytes: usize,
+    halved: Moment,
+    is_closed: bool,
+}
+
+struct Shared {
+    queues: Mutex<Queues>,
+    driver: AtomicWaker,
+    verifier: Verifier,
+    overlay: OverlayId,
+}
+
+/// The end for the connections' tasks.
+#[derive(Clone)]
+pub(super) struct FrameSender(Arc<Shared>);
+
+/// The inbox has been dropped.
+pub(super) struct Closed;
+
+impl FrameSender {
+    /// Ready if the peer's lane may queue a frame. Otherwise its connections are woken when there is room.
+    pub(super) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
+        let queues = &mut *lock(&self.0.queues);
+        if queues.is_closed {
+            return Poll::Ready(Err(Closed));
+        }
+        // After its `Disconnected` nothing more is read.
+        let Some(queue) = queues.peers.get_mut(&peer.id) else { return Poll::Pending };
+        let is_large = queue.bytes >= INBOX_PEER_BYTES_MAX || queues.bytes >= INBOX_BYTES_MAX;
+        if queue.lanes[lane as usize].len() >= INBOX_FRAMES_MAX || lane != Lane::Probe && is_large {
+            queue.is_waiting = true;
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Queues a frame, after checking its signatures. [`Self::poll_ready`] must have returned `Ready` before.
+    pub(super) fn put(&self, peer: &Peer, lane: Lane, bytes: Vec<u8>) {
+        wire::verify_ahead(lane, &bytes, &self.0.verifier, self.0.overlay);
+        let queues = &mut *lock(&self.0.queues);
+        let Some(queue) = queues.peers.get_mut(&peer.id) else { return };
+        if lane != Lane::Probe {
+            queue.bytes += bytes.len();
+            queues.bytes += bytes.len();
+        }
+        queue.lanes[lane as usize].push_back(bytes);
+        if queue.is_ready() {
+            queues.ready.insert(peer.id);
+            self.0.driver.wake();
+        }
+    }
+}
+
+impl Queues {
+    /// The next frame: of `first` if it has any, else a probe if `probes`, else of the peer that has cost least. Without `probes`
+    /// they come last.
+    fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(NodeId, Lane, Vec<u8>)> {
+        let urgency = |id: &NodeId| {
+            let queue = &self.peers[id];
+            let is_urgent =
+                Lane::ALL.into_iter().any(|lane| (lane == Lane::Probe) == probes && queue.can_deliver(lane));
+            (first != Some(*id), !is_urgent, queue.cost)
+        };
+        let id = self.ready.iter().copied().min_by_key(urgency)?;
+        let queue = self.peers.get_mut(&id)?;
+        let order = if probes {
+            [Lane::Probe, Lane::Gossip, Lane::Bulk]
+        } else {
+            [Lane::Gossip, Lane::Bulk, Lane::Probe]
+        };
+        let lane = order.into_iter().find(|lane| queue.can_deliver(*lane))?;
+        let bytes = queue.lanes[lane as usize].pop_front()?;
+        let counted = if lane == Lane::Probe { 0 } else { bytes.len() };
+        queue.bytes -= counted;
+        if !queue.is_ready() {
+            self.ready.remove(&id);
+        }
+        if std::mem::take(&mut queue.is_waiting) {
+            queue.peer.wake();
+        }
+        self.free(counted);
+        Some((id, lane, bytes))
+    }
+
+    fn free(&mut self, bytes: usize) {
+        let was_full = self.bytes >= INBOX_BYTES_MAX;
+        self.bytes -= bytes;
+        if was_full && self.bytes < INBOX_BYTES_MAX {
+            for queue in self.peers.values_mut().filter(|queue| queue.is_waiting) {
+                queue.is_waiting = false;
+                queue.peer.wake();
+            }
+        }
+    }
+
+    fn remove(&mut self, peer: &NodeId) {
+        self.ready.remove(peer);
+        if let Some(queue) = self.peers.remove(peer) {
+            self.free(queue.bytes);
+        }
+    }
+}
+
+/// The receiving end. A peer's frames come between its `Connected` and its `Disconnected`.
+pub struct Inbox {
+    events: tokio::sync::mpsc::Receiver<Told>,
+    frames: Arc<Shared>,
+    /// The `Disconnected` of a peer whose last frames are delivered first.
+    held: Option<(NodeId, Happening)>,
+    probes_in_a_row: u32,
+}
+
+pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, FrameSender, Inbox) {
+    let (sender, events) = tokio::sync::mpsc::channel(INBOX_EVENTS_MAX);
+    let (queues, driver) = Default::default();
+    let frames = Arc::new(Shared { queues, driver, verifier, overlay });
+    (sender, FrameSender(frames.clone()), Inbox { events, frames, held: None, probes_in_a_row: 0 })
+}
+
+impl Inbox {
+    /// The next event or frame: events first, then probes, then other frames. `None` when the network has ended. Cancel safe.
+    pub async fn next(&mut self) -> Option<Happening> {
+        std::future::poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// The next event or frame that has already arrived.
+    pub fn try_next(&mut self) -> Option<Happening> {
+        self.next().now_or_never().flatten()
+    }
+
+    /// Charges a peer for the time that a frame of it has taken.
+    pub fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
+        let queues = &mut *lock(&self.frames.queues);
+        let seconds = now.since(queues.halved).as_secs().min(31) as u32;
+        if seconds > 0 {
+            queues.halved = now;
+            queues.peers.values_mut().for_each(|queue| queue.cost /= 1 << seconds);
+        }
+        if let Some(queue) = queues.peers.get_mut(peer) {
+            queue.cost += took;
+        }
+    }
+
+    /// Holds back the frames of a peer's lane, or delivers them again. They are dropped if the peer disconnects meanwhile.
+    pub fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
+        let queues = &mut *lock(&self.frames.queues);
+        let Some(queue) = queues.peers.get_mut(&peer) else { return };
+        queue.is_paused[lane as usize] = is_paused;
+        if queue.is_ready() {
+            queues.ready.insert(peer);
+        } else {
+            queues.ready.remove(&peer);
+        }
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Happening>> {
+        let mut has_ended = false;
+        if self.held.is_none() {
+            match self.events.poll_recv(cx) {
+                Poll::Ready(Some((happening @ Happening::Disconnected { .. }, Some(peer)))) => {
+                    self.held = Some((peer.id, happening));
+                }
+                Poll::Ready(Some((happening, peer))) => {
+                    if let Some(peer) = peer {
+                        let (lanes, bytes, is_waiting, cost, is_paused) = Default::default();
+                        let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost, is_paused };
+                        lock(&self.frames.queues).peers.insert(peer.id, queue);
+                        peer.activate();
+                    }
+                    return Poll::Ready(Some(happening));
+                }
+                Poll::Ready(None) => has_ended = true,
+                Poll::Pending => {}
+            }
+        }
+        self.frames.driver.register(cx.waker());
+        let queues = &mut *lock(&self.frames.queues);
+        if let Some((peer, happening)) = self.held.take_if(|(peer, _)| !queues.ready.contains(peer)) {
+            queues.remove(&peer);
+            return Poll::Ready(Some(happening));
+        }
+        let ending = self.held.as_ref().map(|(peer, _)| *peer);
+        match queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX) {
+            Some((peer, lane, bytes)) => {
+                self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
+                Poll::Ready(Some(Happening::Frame { peer, lane, bytes }))
+            }
+            None if has_ended => Poll::Ready(None),
+            None => Poll::Pending,
+        }
+    }
+}
+
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        let queues = &mut *lock(&self.frames.queues);
+        queues.is_closed = true;
+        queues.peers.values().for_each(|queue| queue.peer.wake());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::{Grant, Keypair, Role};
+
+    fn grant() -> Box<Grant> {
+        let root = Keypair::from_secret([1; 32]);
+        Box::new(Grant::by_root(&root, root.id(), Role::Member))
+    }
+
+    /// An inbox with these connected peers.
+    fn connected<const N: usize>() -> (FrameSender, Inbox, [Arc<Peer>; N], EventSender) {
+        let (events, frames, mut inbox) = inbox(Verifier::default(), OverlayId::from_bytes([1; 16]));
+        let peers = std::array::from_fn(|n| Peer::new(NodeId::from_bytes([n as u8; 32]), false));
+        for peer in &peers {
+            let address = "/ip4/127.0.0.1/tcp/1".parse().ok();
+            let happening = Happening::Connected {
+                peer: peer.id,
+                path: crate::net::transport::Path {
+                    route: chinwag_membership::Route::Near,
+                    address,
+                    dialled: true,
+                },
+                grant: grant(),
+            };
+            assert!(events.try_send((happening, Some(Arc::clone(peer)))).is_ok());
+            assert!(matches!(inbox.try_next(), Some(Happening::Connected { .. })));
+        }
+        (frames, inbox, peers, events)
+    }
+
+    /// Sends frames until the lane is full. Returns their number.
+    fn fill(frames: &FrameSender, peer: &Peer, lane: Lane, bytes: usize) -> usize {
+        let put = || frames.poll_ready(peer, lane).is_ready().then(|| frames.put(peer, lane, vec![0; bytes]));
+        std::iter::from_fn(put).count()
+    }
+
+    fn next(inbox: &mut Inbox) -> Option<(NodeId, Lane)> {
+        match inbox.try_next()? {
+            Happening::Frame { peer, lane, .. } => Some((peer, lane)),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_flood_delays_its_own_sender_and_no_other() {
+        let (frames, mut inbox, [quiet, flood], _events) = connected();
+        let now = Moment::from_millis(10_000);
+        for _ in 0..10 {
+            assert!(fill(&frames, &flood, Lane::Gossip, 100) > 0);
+            assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
+            inbox.charge(&flood.id, now, Duration::from_millis(1));
+            frames.put(&quiet, Lane::Gossip, vec![1]);
+            frames.put(&quiet, Lane::Bulk, vec![1]);
+            assert_eq!(
+                [next(&mut inbox), next(&mut inbox)],
+                [Lane::Gossip, Lane::Bulk].map(|lane| Some((quiet.id, lane)))
+            );
+        }
+        // In time it is forgiven.
+        inbox.charge(&quiet.id, now + Duration::from_secs(30), Duration::from_millis(1));
+        frames.put(&quiet, Lane::Gossip, vec![1]);
+        assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
+    }
+
+    #[test]
+    fn a_paused_bulk_lane_delays_no_other_lane() {
+        let (frames, mut inbox, [peer], _events) = connected();
+        frames.put(&peer, Lane::Bulk, vec![1]);
+        inbox.pause(peer.id, Lane::Bulk, true);
+        Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
+        let lanes = |inbox: &mut Inbox| std::iter::from_fn(|| Some(next(inbox)?.1)).collect::<Vec<_>>();
+        assert_eq!(lanes(&mut inbox), [Lane::Probe, Lane::Gossip]);
+        inbox.pause(peer.id, Lane::Bulk, false);
+        assert_eq!(lanes(&mut inbox), [Lane::Bulk, Lane::Bulk]);
+    }
+
+    #[test]
+    fn probes_come_first_but_not_for_ever() {
+        let (frames, mut inbox, [one, other], _events) = connected();
+        frames.put(&one, Lane::Gossip, vec![1]);
+        fill(&frames, &other, Lane::Probe, 10);
+        fill(&frames, &one, Lane::Probe, 10);
+        let order: Vec<_> = std::iter::from_fn(|| next(&mut inbox)).collect();
+        assert_eq!(order.len(), 2 * INBOX_FRAMES_MAX + 1);
+        let gossip = order.iter().position(|(_, lane)| *lane == Lane::Gossip);
+        assert_eq!(gossip, Some(PROBES_IN_A_ROW_MAX as usize));
+    }
+
+    #[test]
+    fn queues_are_bounded_for_each_peer_and_for_all() {
+        let (frames, mut inbox, peers, _events) = connected::<80>();
+        assert_eq!(fill(&frames, &peers[0], Lane::Gossip, 100), INBOX_FRAMES_MAX);
+        let large = INBOX_PEER_BYTES_MAX;
+        let of_each: Vec<usize> = peers.iter().map(|peer| fill(&frames, peer, Lane::Bulk, large)).collect();
+        assert_eq!(of_each.iter().sum::<usize>(), INBOX_BYTES_MAX / large);
+        assert!(of_each.iter().all(|frames| *frames <= 1));
+        while next(&mut inbox).is_some() {}
+        assert_eq!(fill(&frames, &peers[79], Lane::Bulk, large), 1, "there is room again");
+    }
+
+    #[test]
+    fn the_last_frames_come_before_the_disconnection() {
+        let (frames, mut inbox, [one, other], events) = connected();
+        frames.put(&other, Lane::Gossip, vec![1]);
+        frames.put(&one, Lane::Bulk, vec![1]);
+        inbox.charge(&one.id, Moment::from_millis(1), Duration::from_secs(1));
+        let reason = super::super::DisconnectReason::Reset;
+        assert!(
+            events.try_send((Happening::Disconnected { peer: one.id, reason }, Some(one.clone()))).is_ok()
+        );
+        assert_eq!(next(&mut inbox), Some((one.id, Lane::Bulk)));
+        assert!(matches!(inbox.try_next(), Some(Happening::Disconnected { .. })));
+        assert_eq!(next(&mut inbox), Some((other.id, Lane::Gossip)));
+        assert!(frames.poll_ready(&one, Lane::Gossip).is_pending(), "nothing comes after it");
+    }
+}

@@ -1,0 +1,408 @@
+//! The network: libp2p's QUIC and TCP, with our own admission and lanes on top.
+//!
+//! ```text
+//! TCP + Noise + Yamux ─┐
+//! circuits, likewise ──┼─ admission ── swarm ── lanes (3 substreams a connection) ── Inbox ── driver
+//! QUIC (TLS 1.3) ──────┘  (a stranger stops here)     ^
+//!                                                     └── Network::send (never waits)
+//! ```
+//!
+//! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides send their
+//!   grants. The swarm only learns of admitted connections, so no behaviour handles a stranger.
+//! - **Lanes** (`lanes`): each connection has three long-lived substreams, one per [`Lane`], opened by the dialler. Frames
+//!   have a length prefix, so a probe takes one round trip and never waits behind data.
+//! - **Sending** puts a frame into a queue, from which the connection's task writes it. The queues are bounded; the lane
+//!   determines what happens when one is full.
+//! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of the peer that has
+//!   cost least time. While a lane's queue is full the lane is not read, and the transport's flow control slows the sender down.
+//! - **One connection per peer**: both ends keep the same one (`links`), a direct one before a circuit through a `relay`.
+
+mod address;
+pub mod admission;
+mod clocks;
+mod connection;
+mod dialling;
+mod door;
+pub(crate) mod exchange;
+pub(crate) mod frame;
+mod handler;
+mod hasty;
+mod host;
+mod inbox;
+mod lanes;
+mod leg;
+mod links;
+mod listening;
+mod queue;
+mod redeem;
+mod relay;
+mod segments;
+mod task;
+#[cfg(test)]
+mod tests;
+
+pub use clocks::{Clocks, Difference};
+pub use inbox::Inbox;
+pub use redeem::{RedeemError, Redeemed, identify, redeem};
+
+pub(crate) use address::{from_multiaddr, source_for, to_node, to_peer};
+pub(crate) use door::{bare_within, libp2p_keypair};
+pub(crate) use host::{Host, ROUTES, interfaces_v6};
+pub(crate) use listening::Listening;
+
+use crate::lock;
+use crate::net::kad::Records;
+use crate::tasks::health::Progress;
+use admission::{Admission, RefusalReason};
+use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
+use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId};
+use chinwag_crdt::Verifier;
+use chinwag_membership::Route;
+use connection::Peer;
+use door::Shared;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use task::{Command, Task};
+use tokio::sync::{mpsc, oneshot};
+
+/// How long a listener may take to bind.
+const LISTEN_MS_MAX: u64 = 3_000;
+/// How long the encryption handshake of an incoming connection may take, before admission.
+const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// How long one attempt to dial one address may take, admission included.
+const DIAL_MS_MAX: u64 = 5_000;
+/// The delay between dials to different addresses of one peer.
+const DIAL_STAGGER_MS: u64 = 250;
+/// How long the lanes of an admitted connection may take to open.
+const LANES_MS_MAX: u64 = 5_000;
+/// How long a replaced connection stays open, so that the other end can finish opening the new one.
+const RETIRE_MS: u64 = 1_000;
+/// How long a retired connection may take to deliver its last frames: a few megabytes on a slow line.
+const DRAIN_MS_MAX: u64 = 30_000;
+/// How long closing may take: queued frames are written, and the peer reads them and closes.
+const LEAVE_MS_MAX: u64 = 500;
+/// Connections established within this time of each other count as dialled at the same time.
+const SIMULTANEOUS_MS: u64 = 2 * DIAL_MS_MAX;
+/// QUIC's idle timeout. QUIC reports no resets, so this must not be much longer than a suspicion.
+const QUIC_IDLE_MS_MAX: u32 = 8_000;
+/// Keeps an idle QUIC connection alive, with room for a lost packet.
+const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
+/// Two of the largest frames, so that one can be read while the next arrives.
+const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
+/// Received data that one connection, admitted or not, can make us buffer.
+const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each walk and for a bootstrap in
+/// either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256 KiB for each,
+/// also before admission: with those for circuits, 320 MiB at worst for 32 strangers.
+const STREAMS_MAX: usize = 14 + 2 * (KAD_WALKS_MAX + 1);
+/// How long a connection keeps its place in a full admission queue.
+const ADMISSION_MS_SURE: u64 = 1_000;
+/// Requests queued for the swarm's task.
+const COMMANDS_MAX: usize = 1_024;
+
+/// The program's name in libp2p's identify protocol.
+pub(crate) const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
+
+/// The configuration for [`start`].
+pub struct NetworkConfig {
+    /// The node's key, also its identity on the wire.
+    pub keypair: Keypair,
+    /// The listening addresses. Port 0 selects any free port; [`free_port`] finds one for both transports.
+    pub listen: Vec<Address>,
+    /// Decides which peers may connect.
+    pub admission: Arc<dyn Admission>,
+    /// The records that Kademlia serves to members.
+    pub(crate) records: Records,
+    /// The node's. The connections' tasks check signatures ahead of it.
+    pub verifier: Verifier,
+    /// Whether this node relays for other members.
+    pub relays: bool,
+}
+
+/// Why the network could not start. No listener is left open.
+#[derive(Debug, thiserror::Error)]
+pub enum NetworkError {
+    /// Binding an address failed.
+    #[error("cannot listen on {address}: {source}")]
+    Listen {
+        /// The configured address.
+        address: Address,
+        /// The system's error; `AddrInUse` if another program uses the port.
+        source: std::io::Error,
+    },
+    /// The key, the TLS or the Noise configuration is unusable.
+    #[error("cannot set up the transport: {0}")]
+    Transport(String),
+}
+
+/// Why a frame was not queued.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    /// No connection to the peer has open lanes.
+    #[error("not connected")]
+    NotConnected,
+    /// The frame is empty or longer than its lane allows.
+    #[error("the frame is empty or longer than its lane allows")]
+    Length,
+    /// The peer's queue of bulk frames is full.
+    #[error("too many bulk frames wait for this peer")]
+    BulkFull,
+}
+
+/// Why a connection ended.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DisconnectReason {
+    /// It ended without a goodbye: the peer's process died, or the network cut the connection.
+    #[error("reset")]
+    Reset,
+    /// The peer sent a goodbye.
+    #[error("closed by peer")]
+    ClosedByPeer,
+    /// We closed it, see [`Network::close`].
+    #[error("closed by us")]
+    ClosedByUs,
+    /// No data arrived for too long.
+    #[error("timed out")]
+    TimedOut,
+    /// The peer's process restarted or moved, and has connected again; or another connection had replaced this one, and was lost first.
+    #[error("superseded")]
+    Superseded,
+    /// This machine has lost the connection's address.
+    #[error("this machine has lost its address")]
+    Moved,
+    /// The connection to its relay has ended.
+    #[error("the relay is lost")]
+    RelayLost,
+    /// The peer violated the lanes' protocol, as described.
+    #[error("misbehaved: {0}")]
+    Misbehaved(&'static str),
+}
+
+/// Why a dial failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DialFailure {
+    /// The remote system refused: no program listens on the port.
+    #[error("no daemon listens there")]
+    Refused,
+    /// The connection was reset during the handshake: the process is ending, or its admission queue is full.
+    #[error("it closed the connection; it may be busy")]
+    Reset,
+    /// No answer in time.
+    #[error("no answer in time")]
+    TimedOut,
+    /// The peer answered, and one side did not admit the other.
+    #[error("{0}")]
+    Denied(RefusalReason),
+    /// The peer answered with the proof that this node, or an admin behind its grant, is evicted.
+    #[error("the node was evicted from the overlay")]
+    Evicted(Box<Eviction>),
+    /// Another node answered at these addresses.
+    #[error("another node answered: {0}")]
+    WrongPeer(NodeId),
+    /// There is no address to try, or all of them are our own.
+    #[error("there is no address to try")]
+    NoAddress,
+    /// Any other error's text.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// How a peer is connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Path {
+    /// Directly, or through which relay.
+    pub route: Route,
+    /// The peer's address on a direct connection: the one dialled, or the source of its connection.
+    pub address: Option<Address>,
+    /// Whether we dialled.
+    pub dialled: bool,
+}
+
+impl Path {
+    /// Whether it has no relay.
+    pub fn is_direct(&self) -> bool {
+        !matches!(self.route, Route::Relay(_))
+    }
+}
+
+/// An event or a frame from the network.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Happening {
+    /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
+    /// interfaces.
+    Listening(Vec<Address>),
+    /// A listener has failed, for this reason.
+    ListenerFailed(String),
+    /// The lanes to a peer are open. Sent once until [`Happening::Disconnected`].
+    Connected {
+        /// The peer.
+        peer: NodeId,
+        /// How it is connected.
+        path: Path,
+        /// The grant that the peer has shown.
+        grant: Box<Grant>,
+    },
+    /// Another connection to a peer has taken over.
+    Rerouted {
+        /// The peer.
+        peer: NodeId,
+        /// The new path.
+        path: Path,
+    },
+    /// A peer across the internet has reported the address from which our packets reach it.
+    Seen {
+        /// The peer.
+        by: NodeId,
+        /// Our address, as it claims.
+        at: Address,
+    },
+    /// A network interface has gained or lost an address. Running dials get no result.
+    Moved,
+    /// The last connection to a peer is gone, and all its frames have been delivered.
+    Disconnected {
+        /// The peer.
+        peer: NodeId,
+        /// Why.
+        reason: DisconnectReason,
+    },
+    /// A dial failed on all addresses, and there is no other connection to the peer.
+    DialFailed {
+        /// The peer.
+        peer: NodeId,
+        /// The most informative failure.
+        why: DialFailure,
+    },
+    /// A frame arrived.
+    Frame {
+        /// The sender.
+        peer: NodeId,
+        /// The lane.
+        lane: Lane,
+        /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
+        bytes: Vec<u8>,
+    },
+    /// We refused an incoming connection. Dropped if the inbox is full.
+    Refused {
+        /// The source of the connection.
+        address: Option<Address>,
+        /// The peer, if it has proved its key.
+        peer: Option<NodeId>,
+        /// Why.
+        why: RefusalReason,
+    },
+}
+
+/// The connected peers, shared with the handle.
+type Routes = Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>;
+
+/// A handle to a running network. Cheap to clone. The network ends when the last handle is dropped.
+#[derive(Clone)]
+pub struct Network {
+    routes: Routes,
+    shared: Arc<Shared>,
+    commands: mpsc::Sender<Command>,
+    progress: Progress,
+}
+
+impl Network {
+    /// The progress of the task that owns the swarm.
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// Queues a frame for a peer without waiting. On the probe lane it replaces a queued frame of the same `slot`; a full
+    /// gossip lane drops its oldest frames; a full bulk lane refuses the frame.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub fn send(&self, peer: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Result<(), SendError> {
+        if bytes.is_empty() || bytes.len() > lane.frame_bytes_max() {
+            return Err(SendError::Length);
+        }
+        let route = lock(&self.routes).get(&peer).cloned();
+        route.ok_or(SendError::NotConnected)?.push(lane, slot, bytes)
+    }
+
+    /// Dials `peer` at these addresses. The result is one [`Happening::Connected`] or [`Happening::DialFailed`]. For a relayed
+    /// peer it is [`Happening::Rerouted`] or none. Has no effect while the peer is connected directly, or being dialled at the same
+    /// addresses. False if too many requests are queued.
+    pub fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
+        self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
+    }
+
+    /// Dials `peer` through one relay after the other. The result is [`Happening::Connected`] or none. A connection through a relay
+    /// that isn't listed is closed first; any other one stays, and nothing is dialled.
+    pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
+        let _full = self.commands.try_send(Command::DialThrough(peer, relays));
+    }
+
+    /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a second. Further frames
+    /// are refused.
+    pub fn close(&self, peer: NodeId) {
+        let route = lock(&self.routes).get(&peer).cloned();
+        if let Some(peer) = route {
+            peer.leave();
+        }
+    }
+
+    /// Cuts off these peers, and no others, as if their packets were lost: their lanes are neither read nor written, dials time
+    /// out, and their connections stay unanswered. For labs only.
+    pub(crate) fn cut(&self, peers: BTreeSet<NodeId>) {
+        let routes = lock(&self.routes);
+        routes.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
+        self.shared.cut.send_replace(peers);
+    }
+
+    /// Searches for a blob with a Kademlia walk: on this node, then on the connected members nearest to its hash. `None` if none
+    /// of them has it, or if too many walks are running. The returned bytes match the hash.
+    pub async fn find_blob(&self, hash: chinwag_dht::BlobHash) -> Option<Vec<u8>> {
+        let (found, answer) = oneshot::channel();
+        self.commands.try_send(Command::FindBlob(hash, found)).ok()?;
+        answer.await.ok().flatten()
+    }
+
+    /// The live readings of other members' clocks. They stay available after the network has ended.
+    pub fn clocks(&self) -> Clocks {
+        self.shared.clocks.clone()
+    }
+
+    /// Closes all connections with a goodbye and stops listening. Takes about a second at most. The inbox ends.
+    pub async fn shutdown(self) {
+        let (stopped, done) = oneshot::channel();
+        if self.commands.send(Command::Shutdown(stopped)).await.is_ok() {
+            let _gone = done.await;
+        }
+    }
+}
+
+/// Starts the network. When this returns, all listeners are bound, and the first event is [`Happening::Listening`].
+///
+/// # Errors
+/// See [`NetworkError`]. No task or listener is left running.
+pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
+    let (events, frames, inbox) = inbox::inbox(config.verifier.clone(), config.admission.overlay());
+    let routes = Routes::default();
+    let shared = Shared::new(config.admission.clone(), rand::random(), &events);
+    let task = Task::bind(&config, shared.clone(), routes.clone(), events, frames).await?;
+    let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
+    let progress = Progress::default();
+    tokio::spawn(task.run(commands_out, progress.clone()));
+    Ok((Network { routes, shared, commands, progress }, inbox))
+}
+
+/// A port of this address that is currently free for both TCP and UDP.
+///
+/// # Errors
+/// The system's error on the last of several attempts.
+pub fn free_port(ip: std::net::IpAddr) -> std::io::Result<u16> {
+    const TRIES_MAX: usize = 64;
+    let mut error = std::io::ErrorKind::AddrInUse.into();
+    for _ in 0..TRIES_MAX {
+        let port = std::net::TcpListener::bind((ip, 0))?.local_addr()?.port();
+        match std::net::UdpSocket::bind((ip, port)) {
+            Ok(_) => return Ok(port),
+            Err(taken) => error = taken,
+        }
+    }
+    Err(error)
+}

@@ -1,0 +1,156 @@
+//! Connections through a relay, and direct ones that take over.
+
+use super::harness::*;
+use crate::net::transport::{Happening, NetworkConfig, SendError, exchange};
+use chinwag_base::Lane;
+use chinwag_base::limits::CIRCUITS_PER_TCP_MAX;
+use chinwag_membership::Route;
+use futures::{AsyncReadExt, AsyncWriteExt};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+
+/// Two nodes, and a third that is connected to both.
+async fn triple(listen: &str) -> (Node, Node, Node) {
+    let (mut a, mut relay) = pair(listen).await;
+    let mut b = Node::start(3, &[listen]).await;
+    connect(&mut b, &mut relay).await;
+    assert_eq!(a.during(1).await, []);
+    (a, b, relay)
+}
+
+/// Dials `b` through `relays`, and checks that the last of them connects it.
+async fn connect_through(a: &mut Node, b: &mut Node, relays: &[&Node]) {
+    a.network.dial_through(b.id, relays.iter().map(|relay| relay.id).collect());
+    for node in [a, b] {
+        let route = node.until(|happening| match happening {
+            Happening::Connected { path, .. } => Some(path.route),
+            _ => None,
+        });
+        assert_eq!(route.await, Route::Relay(relays[relays.len() - 1].id));
+    }
+}
+
+/// Sends numbered frames of 64 KiB as fast as the queue takes them.
+async fn send(from: crate::net::transport::Network, to: chinwag_base::NodeId, count: u16) {
+    for n in 0..count {
+        while let Err(error) = from.send(to, Lane::Bulk, 0, n.to_be_bytes().repeat(32 * 1024)) {
+            assert_eq!(error, SendError::BulkFull);
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+}
+
+async fn receive(node: &mut Node, count: u16) {
+    let mut numbers = BTreeSet::new();
+    while numbers.len() < count.into() {
+        assert!(numbers.insert(node.frame().await.2[..2].to_vec()), "no frame arrives twice");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_carries_frames_and_its_end_is_reported() {
+    for listen in [TCP, QUIC] {
+        let (mut a, mut b, mut relay) = triple(listen).await;
+        connect_through(&mut a, &mut b, &[&relay]).await;
+        let (begun, count) = (Instant::now(), if cfg!(debug_assertions) { 128 } else { 4_096 });
+        tokio::join!(send(a.network.clone(), b.id, count), receive(&mut b, count));
+        eprintln!(
+            "relayed over {listen}: {:.0} MiB/s",
+            f64::from(count / 16) / begun.elapsed().as_secs_f64()
+        );
+        assert_eq!(relay.during(10).await, [], "the relay sees no frame");
+        relay.network.shutdown().await;
+        a.until(|h| matches!(h, Happening::Disconnected { peer, .. } if *peer == b.id).then_some(())).await;
+    }
+}
+
+#[tokio::test]
+async fn a_direct_connection_takes_over_without_losing_a_frame() {
+    let takes_over = async |listen| {
+        let (mut a, mut b, relay) = triple(listen).await;
+        connect_through(&mut a, &mut b, &[&relay]).await;
+        // Neither end reads, so frames wait in queues and in the circuit for longer than a goodbye may take.
+        tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
+        sleep(Duration::from_millis(500)).await;
+        a.dial(&b);
+        sleep(Duration::from_secs(3)).await;
+        assert!(matches!(a.next().await, Happening::Rerouted { path, .. } if path.is_direct()));
+        tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
+        let closed = async {
+            while a.network.shared.connections.load(Ordering::Relaxed) > 2 {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(PATIENCE, closed).await.expect("the circuit is closed");
+    };
+    tokio::join!(takes_over(TCP), takes_over(QUIC));
+}
+
+#[tokio::test]
+async fn relays_are_tried_in_turn_and_another_one_replaces_the_first() {
+    let (mut a, mut b, relay) = triple(TCP).await;
+    let book = Book::of(grant_for(key(4).id()));
+    let mut unwilling =
+        Node::start_as(NetworkConfig { relays: false, ..config(4, book.clone(), &[TCP]) }, book).await;
+    let mut other = Node::start(5, &[TCP]).await;
+    connect(&mut a, &mut unwilling).await;
+    connect(&mut b, &mut unwilling).await;
+    connect(&mut a, &mut other).await;
+    connect_through(&mut a, &mut b, &[&unwilling, &other, &relay]).await;
+    connect(&mut b, &mut other).await;
+    connect_through(&mut a, &mut b, &[&other]).await;
+}
+
+#[tokio::test]
+async fn the_ends_of_a_circuit_check_each_others_grants() {
+    let (mut a, mut b, relay) = triple(TCP).await;
+    b.book.evicted.lock().unwrap().push(a.id);
+    a.network.dial_through(b.id, vec![relay.id]);
+    assert!(matches!(b.next().await, Happening::Refused { peer, .. } if peer == Some(a.id)));
+    assert_eq!(a.during(200).await, []);
+}
+
+#[tokio::test]
+async fn a_stranger_gets_no_circuit_and_a_member_only_its_share() {
+    let (target, mut relay) = pair(QUIC).await;
+    let mut stranger = Raw::connect(9, relay.addresses[0]).await;
+    assert_eq!(stranger.negotiate("/chinwag/relay/1").await.1, None);
+    assert!(matches!(relay.next().await, Happening::Refused { .. }));
+
+    let (mut target, mut relay) = (target, Node::start(3, &[TCP]).await);
+    connect(&mut relay, &mut target).await;
+    let mut member = Raw::admitted(8, relay.addresses[0]).await;
+    let _lanes = member.lanes().await;
+    let mut legs = Vec::new();
+    for _ in 0..CIRCUITS_PER_TCP_MAX + 3 {
+        let (mut leg, _) = member.negotiate("/chinwag/relay/1").await;
+        let ask = async {
+            leg.write_all(target.id.as_bytes()).await?;
+            leg.flush().await?;
+            leg.read_exact(&mut [0]).await
+        };
+        if exchange::drive(&mut member.muxer, ask).await.is_ok() {
+            legs.push(leg);
+        }
+    }
+    assert_eq!(legs.len(), CIRCUITS_PER_TCP_MAX);
+}
+
+#[tokio::test]
+async fn a_circuit_outlives_the_retirement_of_its_connection_to_the_relay() {
+    let (target, relay) = pair(TCP).await;
+    let mut first = Raw::admitted(8, relay.addresses[0]).await;
+    let mut lanes = first.lanes().await;
+    let (mut leg, _) = first.negotiate("/chinwag/relay/1").await;
+    first.write(&mut leg, target.id.as_bytes()).await;
+    let mut second = Raw::admitted(8, relay.addresses[0]).await;
+    let _lanes = second.lanes().await;
+    assert!(
+        timeout(Duration::from_millis(2_500), first.read_frame(&mut lanes[0])).await.is_err(),
+        "no goodbye yet"
+    );
+    drop(leg);
+    assert!(first.read_frame(&mut lanes[0]).await.is_empty(), "a goodbye");
+}

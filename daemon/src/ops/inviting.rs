@@ -1,0 +1,87 @@
+//! Which of its addresses a daemon puts into an invite. A person may have to type them, and one that works is enough: members
+//! learn all the others once they are connected.
+//!
+//! They keep the order in which they are announced ([`Host::to_announce`]), so the default route's comes first. Docker's bridge is
+//! left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token, so they are listed only if
+//! IPv4 has no default route.
+
+use crate::net::transport::Host;
+use chinwag_base::Address;
+use chinwag_base::address::Network;
+use std::net::IpAddr;
+
+/// IP addresses in one invite.
+const IPS_MAX: usize = 3;
+
+/// The addresses for an invite, of those that the daemon listens on.
+pub(crate) fn addresses_to_print(listening: &[Address]) -> Vec<Address> {
+    choose(listening, &Host::read())
+}
+
+fn choose(listening: &[Address], host: &Host) -> Vec<Address> {
+    let listening = &host.to_announce(listening);
+    let mut ips: Vec<IpAddr> = Vec::new();
+    for address in listening {
+        if !ips.contains(&address.socket.ip()) {
+            ips.push(address.socket.ip());
+        }
+    }
+    let has_default_v4 = ips.iter().any(|ip| ip.is_ipv4() && host.is_default(*ip));
+    // Each rule applies only if it leaves an address.
+    let rules: [&dyn Fn(&IpAddr) -> bool; 3] = [
+        // Only this machine reaches its loopback.
+        &|ip| !ip.is_loopback(),
+        &|ip| host.is_default(*ip) || Network::of(*ip) < Network::Bridge,
+        &|ip| ip.is_ipv4() || !has_default_v4 && host.is_default(*ip),
+    ];
+    for rule in rules {
+        if ips.iter().any(rule) {
+            ips.retain(rule);
+        }
+    }
+    ips.truncate(IPS_MAX);
+    ips.iter()
+        .flat_map(|ip| listening.iter().filter(move |address| address.socket.ip() == *ip))
+        .copied()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(listening: &[&str], default: &str) -> Vec<String> {
+        let listening: Vec<Address> = listening
+            .iter()
+            .flat_map(|ip| {
+                let family = if ip.contains(':') { "ip6" } else { "ip4" };
+                [format!("/{family}/{ip}/tcp/7171"), format!("/{family}/{ip}/udp/7171/quic-v1")]
+            })
+            .map(|address| address.parse().unwrap())
+            .collect();
+        let chosen = choose(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
+        assert!(chosen.len().is_multiple_of(2), "both transports of each: {chosen:?}");
+        chosen.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
+    }
+
+    #[test]
+    fn a_bridge_does_not_displace_the_address_of_a_host_without_ipv4() {
+        assert_eq!(chosen(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(chosen(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
+    }
+
+    #[test]
+    fn an_invite_lists_few_addresses_that_other_machines_reach() {
+        let laptop = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "::1", "2001:db8::5", "fe80::1"];
+        assert_eq!(chosen(&laptop, "192.168.1.20"), ["192.168.1.20"]);
+        let with_a_vpn = ["10.8.0.3", "172.17.0.1", "192.168.1.20"];
+        assert_eq!(chosen(&with_a_vpn, "192.168.1.20"), ["192.168.1.20", "10.8.0.3"]);
+        assert_eq!(chosen(&["10.0.0.1", "172.16.0.9"], "172.16.0.9"), ["172.16.0.9", "10.0.0.1"]);
+        assert_eq!(chosen(&["172.17.0.2"], ""), ["172.17.0.2"], "a container has no other");
+        assert_eq!(chosen(&["::1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(chosen(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
+        let many = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"];
+        assert_eq!(chosen(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
+        assert!(choose(&[], &Host::default()).is_empty());
+    }
+}

@@ -1,0 +1,94 @@
+//! Leaving an overlay for good: the request to the node, its errors, and the data directory afterwards.
+
+use crate::clock;
+use crate::engine::Engine;
+use crate::handle::Shared;
+use chinwag_api::{Failure, HandOver, Kind, LeaveReply};
+use chinwag_base::{OverlayName, Role};
+use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
+use std::time::Duration;
+
+const FORCE: &str = "to leave without a hand-over: chinwag leave --force";
+
+/// Hands over and leaves, within `timeout` if there is one. After a success the driver ends with
+/// [`Ending::Leave`](crate::Ending::Leave).
+///
+/// # Errors
+/// If the daemon has no overlay, or the hand-over fails without `force`. The daemon goes on then.
+pub(crate) async fn leave(
+    daemon: &Shared,
+    force: bool,
+    timeout: Option<Duration>,
+) -> Result<LeaveReply, Failure> {
+    let engine = daemon.running().await?;
+    let Some(papers) = &engine.papers else {
+        return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
+    };
+    // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
+    if !force && engine.door.roll().leave(&engine.keypair.id()).is_none() {
+        engine.is_member().map_err(|excluded| excluded.hint(FORCE))?;
+    }
+    let until = timeout.map(|timeout| clock::now() + timeout);
+    let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
+    else {
+        unreachable!("`Leave` is answered by `Left`")
+    };
+    let Left { is_confirmed, lost } = result.map_err(|error| match (engine.is_member(), error) {
+        (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE),
+        (_, error) => failure(error, &papers.name),
+    })?;
+    Ok(LeaveReply {
+        name: daemon.name.to_string(),
+        pid: std::process::id(),
+        confirmed: is_confirmed,
+        lost_writes: lost.writes,
+        lost_records: lost.records,
+        archive: daemon.home.archive_path(engine.keypair.id()),
+    })
+}
+
+/// What a leave has still to hand over.
+pub(crate) async fn hand_over(engine: &Engine) -> Result<HandOver, Failure> {
+    let look = |node: &Node, _: &_, now| {
+        let membership = node.membership();
+        let admins: Vec<_> =
+            membership.members(now).filter(|m| m.role == Role::Admin).map(|m| m.id).collect();
+        let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
+        let SoleCopies { writes, records } = node.sole_copies();
+        HandOver { writes, records, is_last_admin }
+    };
+    Ok(engine.look(look).await?)
+}
+
+fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {
+    let refused = |kind, why: &str, SoleCopies { writes, records }| {
+        let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
+        let lost = match (writes, records) {
+            (0, 0) => "the other members would not learn of the leave".to_owned(),
+            _ => format!(
+                "only this machine has {} and {}",
+                count(writes, "write"),
+                count(records, "DHT record")
+            ),
+        };
+        Failure::new(kind, format!("this daemon has not left {overlay}"))
+            .because(why)
+            .because(lost)
+            .hint("start another member, and leave again: chinwag members")
+            .hint(FORCE)
+    };
+    match error {
+        LeaveError::NoSuccessor(sole) => refused(
+            Kind::Refused,
+            "no other member is online that can take over: a writer that is no guest and isn't leaving",
+            sole,
+        ),
+        LeaveError::Timeout(sole) => refused(Kind::Timeout, "the hand-over has not finished in time", sole),
+        LeaveError::Unconfirmed => Failure::new(Kind::Timeout, "no member has confirmed the leave")
+            .because(
+                "the data is handed over, and the leave may still take effect, so this daemon refuses writes",
+            )
+            .hint("chinwag leave"),
+        LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is leaving already"),
+    }
+}

@@ -1,0 +1,82 @@
+//! The writes of a removed member that never reached the overlay.
+//!
+//! A machine that joins again starts from the overlay's state, because a thief may have made its last writes. The keys that
+//! contain such writes go to a file in the format of `chinwag export`, for a person to review and import. Which writes the overlay
+//! lacks is known only after the join, when the old store is closed. So all keys that this node wrote are saved first, and the
+//! file is reduced afterwards.
+
+use crate::engine::Engine;
+use crate::events::observe::Observer;
+use crate::http;
+use crate::store::home::replace;
+use chinwag_api::{Cell, Failure, Kind, Unsent, export};
+use chinwag_base::Key;
+use chinwag_crdt::Dot;
+use chinwag_node::Node;
+use std::path::{Path, PathBuf};
+
+/// The keys that contain writes of this node, each with the dots of these writes.
+pub(crate) struct OwnWrites {
+    file: PathBuf,
+    keys: Vec<(Cell, Vec<Dot>)>,
+}
+
+impl OwnWrites {
+    /// Reads them from the engine of the removed member, whose data directory is `dir`.
+    pub(crate) async fn read(engine: &Engine, dir: &Path) -> Result<Self, Failure> {
+        let me = engine.keypair.id();
+        let (mut keys, mut after) = (Vec::new(), None);
+        loop {
+            let page = http::page(engine, String::new(), after, false, u32::MAX).await?;
+            after = page.next;
+            let written_here = move |node: &Node, _: &Observer, _| {
+                let with_dots = |cell: Cell| {
+                    let key: Key = cell.key.parse().ok()?;
+                    let writes = node.gossip().replica().writes_in(&key);
+                    let own: Vec<Dot> = writes.filter(|dot| dot.replica.node == me).collect();
+                    (!own.is_empty()).then_some((cell, own))
+                };
+                page.cells.into_iter().filter_map(with_dots).collect::<Vec<_>>()
+            };
+            keys.extend(engine.look(written_here).await?);
+            if after.is_none() {
+                return Ok(OwnWrites { file: dir.join(format!("unsent-{me}.jsonl")), keys });
+            }
+        }
+    }
+
+    /// Writes the file durably, unless there are no keys.
+    pub(crate) fn save(&self) -> Result<(), Failure> {
+        if self.keys.is_empty() {
+            return Ok(());
+        }
+        let lines = export::encode(self.keys.iter().map(|(cell, _)| cell));
+        replace(&self.file, lines.as_bytes()).map_err(|error| self.failure(&error))
+    }
+
+    /// Removes the keys from the file whose writes the new member's engine has, or is receiving. `None` if none are left.
+    pub(crate) async fn keep_unsent(mut self, engine: &Engine) -> Result<Option<Unsent>, Failure> {
+        if self.keys.is_empty() {
+            return Ok(None);
+        }
+        let overlay_clock = |node: &Node, _: &Observer, _| {
+            let replica = node.gossip().replica();
+            let mut clock = replica.clock().clone();
+            // A large state is still arriving, but its clock comes first.
+            replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
+            clock
+        };
+        let clock = engine.look(overlay_clock).await?;
+        self.keys.retain(|(_, dots)| dots.iter().any(|dot| !clock.covers(*dot)));
+        if self.keys.is_empty() {
+            return std::fs::remove_file(&self.file).map(|()| None).map_err(|error| self.failure(&error));
+        }
+        self.save()?;
+        Ok(Some(Unsent { keys: self.keys.len() as u64, file: self.file.display().to_string() }))
+    }
+
+    fn failure(&self, error: &std::io::Error) -> Failure {
+        let message = format!("cannot save this machine's unsent writes to {}", self.file.display());
+        Failure::new(Kind::Storage, message).because(error.to_string())
+    }
+}

@@ -1,0 +1,149 @@
+//! The command that runs this daemon again: in the background, after `chinwag restart`, or to hide an invite.
+//!
+//! A daemon outlives the shell that started it, so the command must not depend on that shell. Its paths are absolute, and an
+//! invite is in its environment: all users of a machine can read a command line, but not an environment.
+
+use crate::config::DaemonArgs;
+use crate::store::home;
+use chinwag_api::{Failure, Kind};
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf, absolute};
+use std::process::Command;
+
+/// Set for a daemon in the background, whose standard error is its log file.
+pub(crate) const DETACHED_ENV: &str = "CHINWAG_DETACHED";
+/// The variable of `--join`.
+const JOIN_ENV: &str = "CHINWAG_JOIN";
+/// The flags whose values are replaced.
+const REPLACED: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
+/// Variables of the systemd unit that ran the command. With them, a daemon in the background would report its own state as
+/// that unit's.
+const UNIT_ENV: [&str; 4] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"];
+/// The first file descriptor after standard input, output and error.
+const FIRST_EXTRA_FD: i32 = 3;
+
+/// See the module's documentation.
+pub(crate) struct Launch {
+    program: PathBuf,
+    args: Vec<OsString>,
+    data: PathBuf,
+    join: Option<OsString>,
+}
+
+impl Launch {
+    /// The command of this process, whose parsed flags are `flags`. Call it at the start: later the working directory may be
+    /// gone, and the program replaced.
+    ///
+    /// # Errors
+    /// If the program is not found, or a path is relative and the working directory is gone.
+    pub(crate) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
+        let data = flags.data.clone().map_or_else(home::default_dir, Ok)?;
+        Launch::resolve(flags, &data).map_err(|e| {
+            Failure::new(Kind::Permission, "cannot find this program or the working directory")
+                .because(e.to_string())
+        })
+    }
+
+    fn resolve(flags: &DaemonArgs, data: &Path) -> io::Result<Self> {
+        // A link to the data may point elsewhere later, and the daemon must stay the same member.
+        let data = data.canonicalize().or_else(|_| absolute(data))?;
+        let mut args = without_replaced(env::args_os().skip(1));
+        args.extend(["--data".into(), data.clone().into()]);
+        for (flag, path) in [("--config", &flags.config), ("--invite-to", &flags.invite_to)] {
+            if let Some(path) = path {
+                args.extend([flag.into(), absolute(path)?.into()]);
+            }
+        }
+        let join = match flags.join.as_deref().and_then(|join| join.strip_prefix('@')) {
+            Some(file) => Some([OsStr::new("@"), absolute(file)?.as_os_str()].into_iter().collect()),
+            None => flags.join.clone().map(OsString::from),
+        };
+        Ok(Launch { program: program()?, args, data, join })
+    }
+
+    /// The command that replaces this process.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(&self.args).envs(self.join.iter().map(|join| (JOIN_ENV, join)));
+        command
+    }
+
+    /// The command for the background. It runs in the data directory, and inherits no open file of this process: the caller's
+    /// lock would stay locked, its pipe open, and its disk busy.
+    pub(crate) fn detached(&self) -> Command {
+        close_fds::set_fds_cloexec_threadsafe(FIRST_EXTRA_FD, &[]);
+        let mut command = self.command();
+        command.current_dir(&self.data).env(DETACHED_ENV, "1");
+        for name in UNIT_ENV {
+            command.env_remove(name);
+        }
+        command
+    }
+}
+
+/// Whether the command line of this process contains an invite.
+pub(crate) fn shows_invite(flags: &DaemonArgs) -> bool {
+    let is_invite = flags.join.as_ref().is_some_and(|join| !join.starts_with('@'));
+    is_invite && env::args_os().any(|arg| flag_of(&arg) == b"--join")
+}
+
+/// The path by which this program was called. [`env::current_exe`] follows links, and so names the old version after an upgrade
+/// that changes a link, as Homebrew and Nix do.
+fn program() -> io::Result<PathBuf> {
+    let running = env::current_exe()?;
+    let called = PathBuf::from(env::args_os().next().unwrap_or_default());
+    let candidates: Vec<PathBuf> = if called.components().count() > 1 {
+        vec![called]
+    } else {
+        env::split_paths(&env::var_os("PATH").unwrap_or_default()).map(|dir| dir.join(&called)).collect()
+    };
+    let is_running = |path: &PathBuf| path.canonicalize().is_ok_and(|path| path == running);
+    Ok(candidates.into_iter().filter_map(|path| absolute(path).ok()).find(is_running).unwrap_or(running))
+}
+
+/// An argument up to its first `=`.
+fn flag_of(arg: &OsStr) -> &[u8] {
+    arg.as_encoded_bytes().split(|byte| *byte == b'=').next().unwrap_or_default()
+}
+
+/// The arguments without the [`REPLACED`] flags and their values, and without `--`, after which no flag could be added. A value
+/// of another flag is never mistaken for one: clap accepts values that start with `--` only after `=`.
+fn without_replaced(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut kept = Vec::new();
+    while let Some(arg) = args.next() {
+        if REPLACED.iter().any(|flag| arg == *flag) {
+            args.next();
+        } else if arg != "--" && !REPLACED.iter().any(|flag| flag_of(&arg) == flag.as_bytes()) {
+            kept.push(arg);
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Args as _, ValueHint};
+
+    #[test]
+    fn flags_are_removed_in_both_spellings() {
+        let line = "up --data d --join=cw2-x --tag a=b --on-member=--data --config=a=b -d --";
+        let kept = without_replaced(line.split(' ').map(OsString::from));
+        assert_eq!(kept, ["up", "--tag", "a=b", "--on-member=--data", "-d"]);
+    }
+
+    #[test]
+    fn every_flag_with_a_path_is_replaced() {
+        let mut command = DaemonArgs::augment_args(clap::Command::new("up"));
+        command.build();
+        let paths = command.get_arguments().filter(|arg| arg.get_value_hint() == ValueHint::AnyPath);
+        let mut flags: Vec<String> = paths.map(|arg| format!("--{}", arg.get_long().unwrap())).collect();
+        flags.push("--join".into());
+        flags.sort();
+        let mut replaced = REPLACED;
+        replaced.sort_unstable();
+        assert_eq!(flags, replaced);
+    }
+}

@@ -1,0 +1,71 @@
+//! The file `ages`: how long this node has held the things that expire, summed over its processes.
+//!
+//! Nothing is deleted because of the wall clock, only because of these ages. The file is written regularly and at an orderly
+//! end. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
+
+use crate::store::home::{open_private, replace};
+use crate::store::state::replaced::FileAges;
+use crate::store::state::rows::{Row as _, to_row};
+use chinwag_base::Moment;
+use chinwag_node::Ages;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// The interval of writes doubles from here, so that a process that is always killed early makes progress too.
+const SAVE_EVERY_MIN: Duration = Duration::from_secs(10);
+/// The longest interval: the time that a crash adds to a ttl.
+const SAVE_EVERY_MAX: Duration = Duration::from_secs(600);
+
+/// The writer of the file.
+pub(crate) struct AgesFile {
+    path: PathBuf,
+    saved: Moment,
+    interval: Duration,
+    /// The last write, which returns the ages of the files with saved values.
+    writing: Option<JoinHandle<FileAges>>,
+    /// These ages before the first write.
+    recovered: FileAges,
+}
+
+impl AgesFile {
+    /// Reads the file at `path`, which it creates if it is missing, and returns the node's part of it.
+    pub(crate) fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
+        let row = open_private(&path).and_then(|_| std::fs::read(&path));
+        let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
+        let (ages, recovered) = content.unwrap_or_default();
+        (AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered }, ages)
+    }
+
+    /// Whether the interval has passed, and [`AgesFile::save`] won't wait for the disk.
+    pub(crate) fn is_due(&self, now: Moment) -> bool {
+        now.since(self.saved) >= self.interval && self.writing.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// Writes the file a last time.
+    pub(crate) async fn close(mut self, now: Moment, ages: Option<Ages>) {
+        self.save(now, ages).await;
+        self.finish().await;
+    }
+
+    /// Starts a write, after the previous one has finished. Without `ages` the node isn't ready, and nothing is written.
+    pub(crate) async fn save(&mut self, now: Moment, ages: Option<Ages>) {
+        let Some(ages) = ages else { return };
+        self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);
+        let mut files = self.finish().await;
+        let (path, elapsed) = (self.path.clone(), now.since(std::mem::replace(&mut self.saved, now)));
+        self.writing = Some(tokio::task::spawn_blocking(move || {
+            files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
+            // A disk that refuses writes is reported by the store, and the next interval tries again.
+            let _ = replace(&path, &to_row(&(ages, &files)));
+            files
+        }));
+    }
+
+    async fn finish(&mut self) -> FileAges {
+        match self.writing.take() {
+            Some(writing) => writing.await.unwrap_or_default(),
+            None => std::mem::take(&mut self.recovered),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The records, read again: is every row of the index what it was, and every blob what its name says?
+
+use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
+use super::{open_database, opener, shared::Shared};
+use crate::store::state::database::table;
+use chinwag_api::{CheckedRecords, Failure};
+use chinwag_dht::{BlobHash, Id, RecordKey};
+use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
+use std::path::Path;
+
+/// What was found among the records.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ExaminedRecords {
+    pub(crate) counts: CheckedRecords,
+    /// Which rows and blobs are not believed, and why.
+    pub(crate) bad: Vec<String>,
+}
+
+/// Examines the records at `path`, which no daemon has open, and changes nothing. `None` if they are not there.
+///
+/// # Errors
+/// If they cannot be read, or are none of this version's.
+pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Failure> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let (db, is_new) = open_database(path, CACHE_BYTES, FORMAT)?;
+    if is_new {
+        return Ok(None);
+    }
+    let reader = RecordReader { db: Shared::new(db, opener(path)) };
+    let examined = reader.examine(blobs);
+    examined.map(Some).map_err(|why| super::unreadable(path, &why))
+}
+
+impl RecordReader {
+    /// Reads every row of the index, and if `blobs` is true every blob, one by one: nobody waits for long.
+    ///
+    /// # Errors
+    /// If the disk does not give the index.
+    pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, String> {
+        let (mut examined, named) = self.db.read(read_index)?;
+        examined.counts.blobs_read = blobs;
+        for hash in named {
+            let id = RecordKey::Blob(hash).id();
+            let is_right = match blobs {
+                true => self.blob(&id).map(|bytes| bytes.map(|bytes| BlobHash::of(&bytes) == hash)),
+                false => self.has(BLOBS, &id).map(|is_there| is_there.then_some(true)),
+            };
+            let why = match is_right {
+                Ok(Some(true)) => continue,
+                Ok(Some(false)) => "its bytes are not those that its name says".to_owned(),
+                // One that has ended since the index was read is in neither.
+                Ok(None) if !self.has(INDEX, &id)? => continue,
+                Ok(None) => "its bytes are not there".to_owned(),
+                Err(why) => why,
+            };
+            examined.bad.push(format!("the blob {hash}: {why}"));
+        }
+        examined.counts.damaged = examined.bad.len() as u64;
+        Ok(examined)
+    }
+
+    fn has(&self, table: TableDefinition<&'static [u8], &'static [u8]>, id: &Id) -> Result<bool, String> {
+        self.db.read(|txn| Ok(txn.open_table(table)?.get(id.as_bytes().as_slice())?.is_some()))
+    }
+}
+
+/// Every row of the index, and the blobs that it names.
+fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>), redb::Error> {
+    let (mut examined, mut named) = (ExaminedRecords::default(), Vec::new());
+    let Some(index) = table(txn, INDEX)? else { return Ok((examined, named)) };
+    for row in index.iter()? {
+        let (place, bytes) = row?;
+        examined.counts.rows += 1;
+        match read_row(place.value(), bytes.value()).map(|held| held.key) {
+            Ok(RecordKey::Blob(hash)) => named.push(hash),
+            Ok(RecordKey::Cell(_)) => {}
+            Err(why) => examined.bad.push(format!("a row of the records' index: {why}")),
+        }
+    }
+    examined.counts.blobs = named.len() as u64;
+    examined.counts.quarantined_rows = table(txn, QUARANTINE)?.map_or(Ok(0), |table| table.len())?;
+    Ok((examined, named))
+}

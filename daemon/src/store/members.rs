@@ -1,0 +1,169 @@
+//! The file `members`: the members' signed records, and the roll.
+//!
+//! They decide which nodes may connect and how many members a write must reach, so they are kept beside the identity and survive the
+//! loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay id and [`StoredMembers`]. Each snapshot
+//! replaces the whole file atomically.
+
+use crate::store::home::replace;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
+use chinwag_base::{OverlayId, codec};
+use chinwag_membership::StoredMembers;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+
+const HEADER: &[u8] = b"chinwag members 1\n";
+/// Time until a snapshot that the disk has refused is written again.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
+///
+/// # Errors
+/// If the file can't be read or is damaged. It is left as it is.
+pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, Failure> {
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(MEMBERS_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+    match read {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => {
+            let message = format!("cannot read {}", path.display());
+            return Err(Failure::new(Kind::Storage, message).because(error.to_string()));
+        }
+    }
+    let (of, members) = decode(&bytes).map_err(|why| {
+        Failure::new(Kind::Storage, format!("{} is damaged", path.display())).because(why).hint(
+            "rename it and start again: another member sends the list, and until then evicted machines can connect",
+        )
+    })?;
+    Ok((of == overlay).then_some(members))
+}
+
+/// Replaces the file durably.
+///
+/// # Errors
+/// If the disk refuses. The file has its old content then, or the new one.
+pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
+    let body = codec::encode(&(overlay, members));
+    replace(path, &[HEADER, &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
+    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+}
+
+fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
+    let rest = bytes.strip_prefix(HEADER).ok_or("it doesn't begin as a members file of this version")?;
+    let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is cut short")?;
+    if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
+        return Err("its checksum is wrong".into());
+    }
+    codec::decode::<MEMBERS_FILE_BYTES_MAX, _>(body).map_err(|e| e.to_string())
+}
+
+/// A snapshot with its serial number.
+type Snapshot = (u64, Arc<StoredMembers>);
+
+/// The task that writes the newest snapshot, and retries while the disk refuses.
+pub(crate) struct MembersWriter {
+    newest: watch::Sender<Option<Snapshot>>,
+    results: mpsc::UnboundedReceiver<Result<u64, String>>,
+    task: JoinHandle<()>,
+}
+
+impl MembersWriter {
+    /// Starts the task for the file at `path`.
+    pub(crate) fn start(path: PathBuf, overlay: OverlayId) -> Self {
+        let (newest, mut snapshots) = watch::channel(None::<Snapshot>);
+        let (report, results) = mpsc::unbounded_channel();
+        let task = tokio::spawn(async move {
+            let mut has_failed = false;
+            loop {
+                let changed = match has_failed {
+                    true => timeout(RETRY_AFTER, snapshots.changed()).await.unwrap_or(Ok(())),
+                    false => snapshots.changed().await,
+                };
+                let snapshot = snapshots.borrow_and_update().clone();
+                let (Ok(()), Some((serial, members))) = (changed, snapshot) else { return };
+                let path = path.clone();
+                let written = spawn_blocking(move || write(&path, overlay, &members)).await;
+                let written = written.unwrap_or_else(|panic| Err(panic.into()));
+                has_failed = written.is_err();
+                // A driver that is stopping reads no more results.
+                let _ = report.send(written.map(|()| serial).map_err(|e| e.to_string()));
+            }
+        });
+        MembersWriter { newest, results, task }
+    }
+
+    /// Writes this snapshot next, in place of one that is still waiting.
+    pub(crate) fn store(&self, serial: u64, members: Arc<StoredMembers>) {
+        self.newest.send_replace(Some((serial, members)));
+    }
+
+    /// The serial number of the next snapshot that is durable, or why the disk refused it. `None` if the task has panicked.
+    pub(crate) async fn next_result(&mut self) -> Option<Result<u64, String>> {
+        self.results.recv().await
+    }
+
+    /// Waits until the newest snapshot has been written or refused.
+    pub(crate) async fn close(self) {
+        drop(self.newest);
+        let _ = self.task.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::{Eviction, Keypair, Notice, WallTime};
+
+    fn root() -> Keypair {
+        Keypair::from_secret([1; 32])
+    }
+
+    fn overlay() -> OverlayId {
+        OverlayId::of_root(&root().id())
+    }
+
+    fn with_an_eviction() -> Arc<StoredMembers> {
+        let node = Keypair::from_secret([2; 32]).id();
+        let eviction = Eviction::by_root(&root(), node, "bob".parse().unwrap(), WallTime::default());
+        Arc::new(StoredMembers { notices: vec![Arc::new(Notice::Eviction(eviction))], ..Default::default() })
+    }
+
+    #[test]
+    fn a_cut_or_changed_file_is_an_error_and_never_an_empty_list() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("members");
+        assert_eq!(read(&path, overlay()), Ok(None));
+        write(&path, overlay(), &with_an_eviction()).unwrap();
+        assert_eq!(read(&path, overlay()).unwrap().as_ref(), Some(&*with_an_eviction()));
+        let other = OverlayId::of_root(&Keypair::from_secret([3; 32]).id());
+        assert_eq!(read(&path, other), Ok(None));
+        let bytes = std::fs::read(&path).unwrap();
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            assert!(decode(&bytes[..at]).is_err() && decode(&flipped).is_err(), "at byte {at}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_refused_snapshot_is_written_once_the_disk_accepts_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("missing/members");
+        let mut writer = MembersWriter::start(path.clone(), overlay());
+        writer.store(1, with_an_eviction());
+        assert!(matches!(writer.next_result().await, Some(Err(_))));
+        std::fs::create_dir(path.parent().unwrap()).unwrap();
+        while writer.next_result().await != Some(Ok(1)) {}
+        writer.store(2, Arc::default());
+        writer.close().await;
+        assert_eq!(read(&path, overlay()), Ok(Some(StoredMembers::default())));
+    }
+}

@@ -1,0 +1,125 @@
+//! Files of the data directory that should exist and don't.
+//!
+//! A start creates a missing database, and a running daemon keeps writing to a deleted one. Without these checks, both would
+//! look like a daemon that never had the data.
+
+use crate::store::home::Home;
+use crate::store::state::journal_path;
+use crate::tasks::health::Trouble;
+use std::path::{Path, PathBuf};
+
+/// Whether a file is missing or has no bytes. Other errors are reported where it is opened.
+fn is_lost(path: &Path) -> bool {
+    match std::fs::metadata(path) {
+        Ok(meta) => meta.len() == 0,
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    }
+}
+
+/// The files that an earlier start has made and that are lost, each with the consequence. To be called before they are opened.
+pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static str)> {
+    let (store, records) = (home.store_path(), home.records_path());
+    let journal = journal_path(&store);
+    let has_store = !is_lost(&store);
+    let had_store = has_store || journal.exists() || is_member && home.last_port().is_some();
+    let mut lost = Vec::new();
+    if had_store && !has_store {
+        lost.push((
+            store,
+            "this daemon has run before, and its keys are gone; other members send those that they have",
+        ));
+    }
+    // On a full disk a journal may be empty. Its end mark shows whether a truncated one had rows.
+    if has_store && !journal.exists() {
+        lost.push((journal, "unless the daemon was stopped in order, its latest writes are gone; other members send those that they have"));
+    }
+    if had_store && is_lost(&records) {
+        lost.push((records, "the DHT records of this node are gone; their other owners send them again"));
+    }
+    if !is_member && home.members_path().exists() {
+        let why =
+            "this daemon was a member of an overlay, and now runs alone; restore the file, or join again";
+        lost.push((home.dir().join("overlay.toml"), why));
+    }
+    lost
+}
+
+/// The first file that a running daemon needs for its next start and that has been deleted or emptied.
+pub(crate) fn while_running(home: &Home, is_member: bool) -> Option<Trouble> {
+    const EXPORT: &str = "chinwag export > FILE    saves the keys";
+    const RESTORE: &str = "restore the file from a backup";
+    let trouble = |what: &str, lost: &str, hint| {
+        Some(Trouble::new("deleted", format!("{what}: {lost} when this daemon ends"), hint))
+    };
+    if home.is_deleted() {
+        return trouble("the data directory was deleted", "the keys and the membership are lost", EXPORT);
+    }
+    let files = [
+        (home.store_path(), "the keys are lost here", EXPORT),
+        (
+            home.records_path(),
+            "the DHT records are lost here",
+            "chinwag restart    fetches them from their other owners",
+        ),
+        (home.dir().join("identity.key"), "this node's identity is lost", RESTORE),
+    ];
+    let papers = [
+        (home.dir().join("overlay.toml"), "the membership is lost", RESTORE),
+        (home.members_path(), "the members and evictions are lost here", RESTORE),
+    ];
+    let papers = papers.into_iter().filter(|_| is_member);
+    let (path, lost, hint) = files.into_iter().chain(papers).find(|(path, ..)| is_lost(path))?;
+    trouble(&format!("{} was deleted or emptied", path.display()), lost, hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    const FILES: [&str; 6] =
+        ["store.redb", "store.journal", "records.redb", "identity.key", "overlay.toml", "members"];
+
+    fn home() -> (tempfile::TempDir, Home) {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::open(dir.path()).unwrap();
+        assert_eq!(at_start(&home, true), [], "a first start misses nothing");
+        FILES.iter().for_each(|file| fs::write(home.dir().join(file), "content").unwrap());
+        assert_eq!((at_start(&home, true), while_running(&home, true)), (vec![], None));
+        (dir, home)
+    }
+
+    #[test]
+    fn a_start_names_each_lost_database() {
+        for file in &FILES[..3] {
+            let (_dir, home) = home();
+            let path = home.dir().join(file);
+            let named = || at_start(&home, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
+            fs::write(&path, "").unwrap();
+            assert_eq!(named().contains(&path), file.ends_with(".redb"), "{file} is empty");
+            fs::remove_file(&path).unwrap();
+            assert_eq!(named(), std::slice::from_ref(&path));
+        }
+    }
+
+    #[test]
+    fn a_former_member_without_its_grant_is_not_taken_for_a_new_daemon() {
+        let (_dir, home) = home();
+        let [(path, _)] = &at_start(&home, false)[..] else { panic!("one file") };
+        assert!(path.ends_with("overlay.toml"));
+    }
+
+    /// A lost journal needs no attention: commits go to the database instead.
+    #[test]
+    fn a_running_daemon_names_each_lost_file() {
+        for file in FILES.into_iter().filter(|file| *file != "store.journal") {
+            let (_dir, home) = home();
+            let is_named =
+                || chinwag_api::Problem::from(while_running(&home, true).unwrap()).message.contains(file);
+            fs::write(home.dir().join(file), "").unwrap();
+            assert!(is_named(), "{file} is empty");
+            fs::remove_file(home.dir().join(file)).unwrap();
+            assert!(is_named(), "{file} is deleted");
+        }
+    }
+}

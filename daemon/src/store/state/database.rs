@@ -1,0 +1,166 @@
+//! A redb database in a file: opened with care, never deleted, and judged when it fails.
+
+use crate::store::home::{open_private, other_format};
+use chinwag_api::{Failure, Kind};
+use redb::backends::FileBackend;
+use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
+use redb::{TableDefinition, TableError, Value};
+use std::cell::Cell;
+use std::ops::{Deref, DerefMut};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Once;
+
+/// Numbers about the database itself; `format` is the version of its tables.
+pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
+
+/// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
+/// process without an error message.
+#[derive(Debug)]
+pub(crate) struct SafeDatabase(Option<Database>);
+
+const OPEN: &str = "nobody uses the database after it was closed";
+
+impl SafeDatabase {
+    /// Closes and unlocks the file, which can then be opened again.
+    pub(crate) fn close(&mut self) {
+        let _closed = catch_quietly(|| drop(self.0.take()));
+    }
+}
+
+impl From<Database> for SafeDatabase {
+    fn from(db: Database) -> Self {
+        SafeDatabase(Some(db))
+    }
+}
+
+impl Deref for SafeDatabase {
+    type Target = Database;
+    fn deref(&self) -> &Database {
+        self.0.as_ref().expect(OPEN)
+    }
+}
+
+impl DerefMut for SafeDatabase {
+    fn deref_mut(&mut self) -> &mut Database {
+        self.0.as_mut().expect(OPEN)
+    }
+}
+
+impl Drop for SafeDatabase {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// Opens the database at `path`, making it if it is not there; says whether it is new. `cache_bytes` is what redb may keep
+/// in memory.
+///
+/// # Errors
+/// If it cannot be read, is no such database, or has another format than `format`. It is left as it is.
+pub(crate) fn open_database(
+    path: &Path,
+    cache_bytes: usize,
+    format: u64,
+) -> Result<(SafeDatabase, bool), Failure> {
+    let file = open_private(path).map_err(|e| unreadable(path, &e.to_string()))?;
+    let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
+    // Opening a file for writing changes it, so its format is read first. After a crash redb can't read it without a repair.
+    if let Ok(Ok(db)) = catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
+        check_format(&db, path, format)?;
+    }
+    let create = || -> Result<Database, redb::DatabaseError> {
+        redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
+    };
+    let db = SafeDatabase::from(guarded(path, || Ok(create()?))?);
+    check_format(&*db, path, format)?;
+    Ok((db, is_new))
+}
+
+/// Why a database cannot be read.
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    Disk(redb::Error),
+    /// Both copies of what is kept twice are damaged.
+    Damaged(String),
+}
+
+impl<E: Into<redb::Error>> From<E> for ReadError {
+    fn from(error: E) -> Self {
+        ReadError::Disk(error.into())
+    }
+}
+
+/// Reads from a database whose pages may contradict each other, which redb may answer with a panic.
+pub(crate) fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, Failure> {
+    // What a panic leaves behind is dropped with the whole store.
+    let why = match catch_quietly(read) {
+        Ok(Ok(found)) => return Ok(found),
+        Ok(Err(ReadError::Disk(error))) => error.to_string(),
+        Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
+        Err(_panic) => "its pages contradict each other".to_owned(),
+    };
+    Err(unreadable(path, &why))
+}
+
+/// Catches a panic. If it is redb's, it isn't printed: it means a damaged file, which the caller reports.
+fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
+    thread_local!(static IS_CAUGHT: Cell<bool> = const { Cell::new(false) });
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            let is_redbs = panic.location().is_some_and(|at| at.file().contains("redb"));
+            if !(IS_CAUGHT.get() && is_redbs) {
+                print(panic);
+            }
+        }));
+    });
+    let was_caught = IS_CAUGHT.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CAUGHT.set(was_caught);
+    result
+}
+
+/// A store that cannot be used, and what to do about it.
+pub(crate) fn unreadable(path: &Path, why: &str) -> Failure {
+    Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
+        .because(why)
+        .because("it has been left as it is")
+        .hint("if the disk is full, make room and start again")
+        .hint(format!(
+            "if it is damaged, move it aside: mv {0} {0}.damaged; the other members send this one what it held",
+            path.display()
+        ))
+}
+
+/// A table, if there is one: after a crash before the very first commit there is none.
+pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
+    txn: &ReadTransaction,
+    definition: TableDefinition<K, V>,
+) -> Result<Option<ReadOnlyTable<K, V>>, redb::Error> {
+    match txn.open_table(definition) {
+        Ok(table) => Ok(Some(table)),
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Refuses a database of another format, or of another program.
+fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<(), Failure> {
+    let read = || {
+        let Some(meta) = table(&db.begin_read()?, META)? else { return Ok(Some(format)) };
+        Ok(meta.get("format")?.map(|v| v.value()))
+    };
+    match guarded(path, read)? {
+        Some(found) if found == format => Ok(()),
+        Some(found) => Err(other_format(path, found, format)),
+        None => Err(unreadable(path, "it is a redb database, but not one of chinwag's")),
+    }
+}
+
+/// Whether a commit failed for want of room, after which the database can be opened again and asked what it holds.
+pub(crate) fn is_for_want_of_room(error: &redb::Error) -> bool {
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
+}

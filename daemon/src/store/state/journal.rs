@@ -1,0 +1,276 @@
+//! The journal: the latest rows of the log, in a file beside the database.
+//!
+//! A redb transaction writes several pages and takes two fsyncs. Appending a batch to the journal takes one write and one
+//! fsync. The file is filled with zeros in advance, so that fsync has no metadata to update.
+//!
+//! ```text
+//! block:  id (8 bytes) | length (4) | CRC-32 (4) | Batch | zeros up to a multiple of 8 bytes
+//! ```
+//!
+//! The database stores the journal's *id*, a random number, and only blocks with that id count. A transaction *drains* the
+//! journal: it inserts the rows and stores a new id. That invalidates all blocks atomically, and the next one is written at
+//! the start of the file. (SQLite's write-ahead log does the same with its salt.) The id also keeps a new or restored
+//! database from reading the journal of another one.
+//!
+//! A block is written only after the previous one is durable. So an invalid block before a valid one is damage, and its rows
+//! become [`Row::Lost`]. An invalid block at the end may be a torn write, which was never acknowledged.
+//!
+//! The *end mark* tells the two apart, and shows what a deleted or truncated journal contained. It is a block without rows, in a
+//! file of its own, written after each fsync of the journal. So the rows that it counts were durable. It is never synced, which
+//! would double the time of a commit: after a power cut it may count too few.
+
+use super::database::{META, is_for_want_of_room, table};
+use super::rows::{Row as _, to_row};
+use super::state::{self, BadLogRow, Log};
+use crate::store::home::open_private;
+use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
+use chinwag_crdt::Row;
+use redb::backends::FileBackend;
+use redb::{ReadTransaction, StorageBackend, WriteTransaction};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+/// Names of the id in [`META`]. It is stored twice, because one flipped bit would hide all blocks.
+const ID_NAMES: [&str; 2] = ["journal", "copy of journal"];
+/// Blocks start at multiples of this, where a reader searches for the next one after damage.
+const ALIGN_BYTES: usize = 8;
+/// The file is filled page by page. After one large write Linux caches it in large folios, which makes each fsync slower.
+const PAGE_BYTES: usize = 4_096;
+
+/// The journal of the database at `store`.
+pub(crate) fn path_of(store: &Path) -> PathBuf {
+    store.with_extension("journal")
+}
+
+/// The end mark of the journal of the database at `store`.
+fn end_mark_path(store: &Path) -> PathBuf {
+    store.with_extension("end")
+}
+
+/// The end mark, or nothing if it can't be read.
+fn read_end_mark(store: &Path) -> Vec<u8> {
+    std::fs::read(end_mark_path(store)).unwrap_or_default()
+}
+
+/// A journal that is open for appending.
+#[derive(Debug)]
+pub(super) struct Journal {
+    file: Box<dyn StorageBackend>,
+    /// Length of the file.
+    capacity: usize,
+    path: PathBuf,
+    /// Inode and length of the file, as it was opened.
+    identity: (u64, u64),
+    /// `None` if the disk had no room for it.
+    end_mark: Option<File>,
+    content: Content,
+}
+
+/// The rows in a journal.
+#[derive(Debug, Default)]
+pub(super) struct Content {
+    id: u64,
+    /// Offset after the last valid block.
+    end: usize,
+    /// Rows with consecutive positions.
+    rows: Log,
+    /// The damaged ones, which are [`Row::Lost`] in `rows`.
+    bad: Vec<BadLogRow>,
+}
+
+/// The rows of one commit.
+#[derive(Debug, Serialize, Deserialize)]
+struct Batch<'a> {
+    /// Repeated under the checksum: a torn write may put a new id in front of an old batch.
+    id: u64,
+    /// Number of rows in earlier blocks.
+    earlier: u16,
+    /// Position of the first row.
+    first: u64,
+    rows: Cow<'a, [Row]>,
+}
+
+impl Journal {
+    /// Opens the journal of the database at `store`, creating it if necessary. On a full disk it may be shorter than
+    /// [`JOURNAL_BYTES_MAX`], or empty.
+    pub(super) fn open(store: &Path, ids: &[u64]) -> Result<Self, redb::Error> {
+        let path = path_of(store);
+        let file = FileBackend::new(open_private(&path)?)?;
+        let mut bytes = std::fs::read(&path)?;
+        let content = Content::parse(&bytes, ids).up_to(&read_end_mark(store), ids);
+        // Existing blocks are written again: the last process may have ended before its fsync, or because that failed.
+        bytes.resize(JOURNAL_BYTES_MAX, 0);
+        for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
+            match file.write(offset, page).map_err(redb::Error::from) {
+                Err(error) if is_for_want_of_room(&error) => break,
+                written => written?,
+            }
+        }
+        file.sync_data()?;
+        File::open(path.with_file_name("."))?.sync_all()?;
+        let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
+        let (identity, end_mark) = (identity(&path)?, open_private(&end_mark_path(store)).ok());
+        Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
+    }
+
+    pub(super) fn content(&self) -> &Content {
+        &self.content
+    }
+
+    /// Appends rows durably, the first one at position `first`. Returns false if there is no room for them, or if the file
+    /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
+    ///
+    /// # Errors
+    /// If it is unknown whether the disk has them.
+    pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
+        let Content { id, end, rows: held, .. } = &mut self.content;
+        if identity(&self.path).ok() != Some(self.identity) {
+            return Ok(false);
+        }
+        let Ok(earlier) = held.len().try_into() else { return Ok(false) };
+        let block = Batch { id: *id, earlier, first, rows: rows.into() }.to_block();
+        let follows = held.last().is_none_or(|(last, _)| last + 1 == first);
+        if !follows || block.len() > JOURNAL_BLOCK_BYTES_MAX || *end + block.len() > self.capacity {
+            return Ok(false);
+        }
+        if let Err(error) = self.file.write(*end as u64, &block).map_err(redb::Error::from) {
+            // A copy-on-write file system needs room even to overwrite. It may have written all but the padding.
+            let mut found = vec![0; block.len()];
+            self.file.read(*end as u64, &mut found)?;
+            let is_absent = is_for_want_of_room(&error) && Batch::from_block(&found, &[*id]).is_none();
+            return if is_absent { Ok(false) } else { Err(error) };
+        }
+        self.file.sync_data()?;
+        *end += block.len();
+        held.extend((first..).zip(rows.iter().cloned()));
+        if let (Some(file), Ok(earlier)) = (&self.end_mark, held.len().try_into()) {
+            let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
+            // The rows are durable without it.
+            let _ = file.write_all_at(&mark.to_block(), 0);
+        }
+        Ok(true)
+    }
+
+    /// Inserts the rows after position `cut` into the database, commits `txn`, and empties the journal.
+    ///
+    /// # Errors
+    /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] says so.
+    pub(super) fn drain(&mut self, txn: WriteTransaction, cut: u64) -> Result<(), redb::Error> {
+        let rows = self.content.rows.iter().filter(|(position, _)| *position > cut);
+        state::append(&txn, rows.map(|(position, row)| (*position, row)))?;
+        let id = rand::random();
+        for name in ID_NAMES {
+            txn.open_table(META)?.insert(name, id)?;
+        }
+        txn.commit()?;
+        self.content = Content { id, ..Content::default() };
+        Ok(())
+    }
+
+    /// Whether a database with these ids reads this journal's blocks.
+    pub(super) fn has_id(&self, ids: &[u64]) -> bool {
+        ids.contains(&self.content.id)
+    }
+
+    /// The same journal on a disk that fails on demand.
+    #[cfg(test)]
+    pub(super) fn with_faults(self, faults: &std::sync::Arc<super::faulty::Faults>) -> Self {
+        Journal { file: Box::new(faults.wrap(self.file)), ..self }
+    }
+}
+
+fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    std::fs::metadata(path).map(|meta| (meta.ino(), meta.len()))
+}
+
+/// The copies of the journal's id in a database; none in a new one.
+pub(super) fn ids(txn: &ReadTransaction) -> Result<Vec<u64>, redb::Error> {
+    let Some(meta) = table(txn, META)? else { return Ok(Vec::new()) };
+    ID_NAMES.iter().filter_map(|name| meta.get(name).transpose()).map(|id| Ok(id?.value())).collect()
+}
+
+impl Content {
+    /// Reads the journal of the database at `store` without changing it.
+    pub(super) fn read(store: &Path, txn: &ReadTransaction) -> Result<Self, redb::Error> {
+        let bytes = match std::fs::read(path_of(store)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            bytes => bytes?,
+        };
+        let ids = ids(txn)?;
+        Ok(Content::parse(&bytes, &ids).up_to(&read_end_mark(store), &ids))
+    }
+
+    fn parse(bytes: &[u8], ids: &[u64]) -> Self {
+        let mut content = Content::default();
+        let block_at = |offset| Some((offset, Batch::from_block(&bytes[offset..], ids)?));
+        while let Some((offset, (batch, len))) =
+            (content.end..bytes.len()).step_by(ALIGN_BYTES).find_map(block_at)
+        {
+            content.lose_rows_before(&batch, bytes[content.end..offset].to_vec(), "the checksum is wrong");
+            content.rows.extend((batch.first..=u64::MAX).zip(batch.rows.into_owned()));
+            (content.id, content.end) = (batch.id, offset + len);
+        }
+        content
+    }
+
+    /// The same with the rows that the end mark counts and the journal lacks.
+    fn up_to(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
+        if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
+            self.lose_rows_before(
+                &mark,
+                Vec::new(),
+                "the journal is missing, cut short or damaged at its end",
+            );
+            self.id = mark.id;
+        }
+        self
+    }
+
+    /// Notes the rows as lost that precede `batch` and weren't found. `damaged` are the bytes in their place.
+    fn lose_rows_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
+        let lost = usize::from(batch.earlier).saturating_sub(self.rows.len()) as u64;
+        for position in batch.first.saturating_sub(lost)..batch.first {
+            self.rows.push((position, Row::Lost));
+            // The quarantine gets these bytes once, with the first lost row.
+            self.bad.push((position, std::mem::take(&mut damaged), why.into()));
+        }
+    }
+
+    /// The rows, which follow those in the database.
+    pub(super) fn rows(&self) -> &[(u64, Row)] {
+        &self.rows
+    }
+
+    pub(super) fn bad(&self) -> &[BadLogRow] {
+        &self.bad
+    }
+}
+
+impl Batch<'_> {
+    fn to_block(&self) -> Vec<u8> {
+        let row = to_row(self);
+        let mut block = [&self.id.to_le_bytes()[..], &(row.len() as u32).to_le_bytes(), &row].concat();
+        block.resize(block.len().next_multiple_of(ALIGN_BYTES), 0);
+        block
+    }
+
+    /// The batch at the start of `bytes` and the length of its block, if it is valid and has one of these ids.
+    fn from_block(bytes: &[u8], ids: &[u64]) -> Option<(Self, usize)> {
+        let (id, rest) = bytes.split_first_chunk()?;
+        let id = u64::from_le_bytes(*id);
+        if !ids.contains(&id) {
+            return None;
+        }
+        let (len, rest) = rest.split_first_chunk()?;
+        let (row, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        let batch = Batch::from_row(row).ok().filter(|batch| batch.id == id)?;
+        Some((batch, (bytes.len() - rest.len()).next_multiple_of(ALIGN_BYTES)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,256 @@
+//! Values that whole cells from a peer take away, saved in the data directory before they go.
+//!
+//! `replaced-DATE.jsonl` has one line a key, in the format of `chinwag export`, so that `chinwag import` writes them again.
+//! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
+//! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
+
+use crate::http::{cell_of, content};
+use crate::store::home::open_private;
+use chinwag_api::{Cell, export};
+use chinwag_base::WallTime;
+use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
+use chinwag_crdt::Replaced;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const PREFIX: &str = "replaced-";
+const SUFFIX: &str = ".jsonl";
+
+/// The name of the file for values that go at `at`.
+pub(crate) fn file_name(at: WallTime) -> String {
+    let at = i64::try_from(at.unix_ms()).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
+}
+
+/// Lines that were appended for a batch.
+#[derive(Debug)]
+pub(super) struct Saved {
+    path: PathBuf,
+    /// Where the file ended before.
+    end: u64,
+}
+
+impl Saved {
+    /// Removes the lines again, because the batch has failed: the values are still there, and the next try saves them again.
+    pub(super) fn undo(self) {
+        // Lines of values that stay do no harm.
+        let _ = OpenOptions::new().write(true).open(&self.path).and_then(|file| file.set_len(self.end));
+    }
+}
+
+/// Saves values in `dir`, durably.
+///
+/// # Errors
+/// Why they are not saved. Then the files are as they were.
+pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<Saved, String> {
+    save_within(dir, replaced, now, REPLACED_BYTES_MAX)
+}
+
+fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64) -> Result<Saved, String> {
+    let path = dir.join(file_name(now));
+    let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
+    let held: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
+    let mut file = open_private(&path).map_err(failed)?;
+    let end = end_of_lines(&mut file).map_err(failed)?;
+    let [room, for_overwritten] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(held));
+    let appended = append(&mut file, end, replaced, room, for_overwritten);
+    if !matches!(appended, Ok(true)) {
+        // Lines of values that stay. If they cannot be cut off, they do no harm.
+        let _ = file.set_len(end);
+    }
+    if !appended.map_err(failed)? {
+        return Err(format!(
+            "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
+            dir.display(),
+            held >> 20,
+            bytes_max >> 20
+        ));
+    }
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)?;
+    Ok(Saved { path, end })
+}
+
+/// Appends lines after `end`. False if those of deleted values take more than `room`; overwritten values without room are
+/// left out.
+fn append(
+    file: &mut File,
+    end: u64,
+    replaced: &[Replaced],
+    room: u64,
+    for_overwritten: u64,
+) -> std::io::Result<bool> {
+    file.set_len(end)?;
+    file.seek(SeekFrom::Start(end))?;
+    let mut lines = BufWriter::new(&mut *file);
+    let mut bytes = 0;
+    for replaced in replaced {
+        // Each line is an export of its own, so the file is valid wherever a crash ends it.
+        let line = export::encode([&cell(replaced)]);
+        if replaced.is_overwritten && bytes + line.len() as u64 > for_overwritten {
+            continue;
+        }
+        bytes += line.len() as u64;
+        if bytes > room {
+            return Ok(false);
+        }
+        lines.write_all(line.as_bytes())?;
+    }
+    lines.flush()?;
+    drop(lines);
+    file.sync_all()?;
+    Ok(true)
+}
+
+fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
+    cell_of(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
+}
+
+/// Where the last whole line ends. A crash may have left a part of one, which nothing relies on.
+fn end_of_lines(file: &mut File) -> std::io::Result<u64> {
+    let mut end = file.metadata()?.len();
+    let mut block = [0; 4_096];
+    while end > 0 {
+        let from = end.saturating_sub(block.len() as u64);
+        let block = &mut block[..(end - from) as usize];
+        file.seek(SeekFrom::Start(from))?;
+        file.read_exact(block)?;
+        if let Some(at) = block.iter().rposition(|byte| *byte == b'\n') {
+            return Ok(from + at as u64 + 1);
+        }
+        end = from;
+    }
+    Ok(0)
+}
+
+/// For each file by name: its length, and the uptime for which it has had that length.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct FileAges(BTreeMap<String, (u64, Duration)>);
+
+impl FileAges {
+    /// Adds the time since the last call, and removes the files to which nothing was added for [`REPLACED_KEPT_MS`].
+    pub(crate) fn remove_old(&mut self, dir: &Path, elapsed: Duration) {
+        let before = std::mem::take(&mut self.0);
+        for path in files(dir) {
+            let (Some(name), Ok(meta)) = (path.file_name(), fs::metadata(&path)) else { continue };
+            let name = name.to_string_lossy().into_owned();
+            let unchanged = before.get(&name).filter(|(len, _)| *len == meta.len());
+            let age = unchanged.map_or(Duration::ZERO, |(_, age)| age.saturating_add(elapsed));
+            // If it cannot be removed now, the next call tries again.
+            if age < Duration::from_millis(REPLACED_KEPT_MS) || fs::remove_file(&path).is_err() {
+                self.0.insert(name, (meta.len(), age));
+            }
+        }
+    }
+}
+
+fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_ours = |entry: &fs::DirEntry| {
+        entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX))
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().filter(is_ours).map(|entry| entry.path())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_api::{Content, from_json};
+    use chinwag_crdt::{Expiry, Kind, Lease, Read};
+
+    const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
+    const DAY_MS: u64 = 24 * 3_600_000;
+
+    fn counter(key: &str, sum: i128) -> Replaced {
+        Replaced {
+            key: key.parse().unwrap(),
+            was: Read::Counter(sum),
+            expiries: Vec::new(),
+            is_overwritten: false,
+        }
+    }
+
+    fn saved(dir: &Path) -> Vec<(String, Cell)> {
+        let mut files: Vec<PathBuf> = files(dir).collect();
+        files.sort();
+        let lines = |path: PathBuf| {
+            let text = fs::read_to_string(&path).unwrap();
+            let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+            text.lines().map(|line| (name.clone(), from_json(line.as_bytes()).unwrap())).collect::<Vec<_>>()
+        };
+        files.into_iter().flat_map(lines).collect()
+    }
+
+    #[test]
+    fn each_day_has_a_file_of_lines_as_export_writes_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
+        let value = Read::Register { value: text("v"), siblings: Vec::new() };
+        let key = "k".parse::<chinwag_base::Key>().unwrap().field("f").unwrap();
+        let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5, ttl_ms: 5 };
+        let expiries = vec![Expiry { key: key.clone(), kind: Kind::Register, element: None, lease }];
+        save(
+            dir.path(),
+            &[Replaced { key, was: value, expiries, is_overwritten: true }, counter("n", 7)],
+            NOON,
+        )
+        .unwrap();
+        // A crash in the middle of a line.
+        let path = dir.path().join("replaced-2027-01-15.jsonl");
+        OpenOptions::new().append(true).open(&path).unwrap().write_all(b"{\"key\":\"torn").unwrap();
+        save(dir.path(), &[counter("m", 8)], NOON).unwrap();
+        save(dir.path(), &[counter("m", 9)], NOON.plus_ms(DAY_MS)).unwrap();
+        let [(day, field), (_, n), (_, m), (next, _)] = &saved(dir.path())[..] else { panic!("four lines") };
+        assert_eq!((day.as_str(), next.as_str()), ("replaced-2027-01-15.jsonl", "replaced-2027-01-16.jsonl"));
+        assert_eq!(
+            (field.key.as_str(), &field.field[..], field.expires_unix_ms),
+            ("k", &["f".to_owned()][..], Some(NOON.unix_ms() + 5))
+        );
+        assert_eq!((n.key.as_str(), m.key.as_str()), ("n", "m"));
+        assert!(matches!(n.content, Content::Counter { count } if count.0 == 7));
+    }
+
+    #[test]
+    fn what_does_not_fit_is_not_saved_in_part() {
+        let dir = tempfile::tempdir().unwrap();
+        save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
+        let many: Vec<Replaced> = (0..10).map(|n| counter("m", n)).collect();
+        let why = save_within(dir.path(), &many, NOON, 200).unwrap_err();
+        assert!(why.contains("replaced-*.jsonl"), "{why}");
+        assert_eq!(saved(dir.path()).len(), 1);
+        let overwritten: Vec<Replaced> =
+            many.iter().map(|one| Replaced { is_overwritten: true, ..one.clone() }).collect();
+        save_within(dir.path(), &overwritten, NOON, 200).unwrap();
+        let sizes: u64 = files(dir.path()).map(|path| fs::metadata(path).unwrap().len()).sum();
+        assert!(sizes <= 100, "{sizes}: half of the room is kept for deleted values");
+        assert!(save(&dir.path().join("nowhere"), &many, NOON).is_err());
+    }
+
+    #[test]
+    fn a_batch_that_is_tried_again_leaves_its_values_once() {
+        let dir = tempfile::tempdir().unwrap();
+        save(dir.path(), &[counter("n", 7)], NOON).unwrap();
+        for _ in 0..3 {
+            save(dir.path(), &[counter("m", 8)], NOON).unwrap().undo();
+        }
+        save(dir.path(), &[counter("m", 8)], NOON).unwrap();
+        assert_eq!(saved(dir.path()).len(), 2);
+    }
+
+    #[test]
+    fn a_file_is_removed_thirty_days_after_its_last_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut ages, days) = (FileAges::default(), |days: u64| Duration::from_millis(days * DAY_MS));
+        fs::write(dir.path().join("store.redb"), "another file").unwrap();
+        for lines in 1..=2 {
+            save(dir.path(), &[counter("n", 7)], NOON).unwrap();
+            ages.remove_old(dir.path(), days(100));
+            ages.remove_old(dir.path(), days(29));
+            assert_eq!(saved(dir.path()).len(), lines);
+        }
+        ages.remove_old(dir.path(), days(1));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+}
