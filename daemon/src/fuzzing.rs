@@ -86,8 +86,8 @@ pub fn token(text: &str) -> Option<(usize, String)> {
     if text.contains(',') {
         return None;
     }
-    let dots = crate::http::read::dots(&Token(text.to_owned())).ok()?;
-    Some((dots.len(), crate::http::read::token(&dots).0))
+    let dots = crate::ops::read::dots(&Token(text.to_owned())).ok()?;
+    Some((dots.len(), crate::ops::read::token(&dots).0))
 }
 
 /// The query of a request's path and query.
@@ -143,7 +143,7 @@ mod tests {
             },
             counter,
         };
-        let text = crate::http::read::token(&[dot(1), dot(2), dot(3)]).0;
+        let text = crate::ops::read::token(&[dot(1), dot(2), dot(3)]).0;
         assert_eq!(token(&text), Some((3, text.clone())));
         assert_eq!(token(&text.to_uppercase()), Some((3, text.clone())));
         assert_eq!(

@@ -1,11 +1,11 @@
 //! Metrics in the format of Prometheus (OpenMetrics 1.0). Each is read from the node when it is requested; only the disk's
 //! times are collected meanwhile ([`crate::store::state::Meter`]). Labels are names of members, states and events, never keys.
 
-use super::read::{Seen, standings};
 use super::{Daemon, Refused};
 use crate::clock;
 use crate::engine::gauges::Gauges;
 use crate::events::observe::Observer;
+use crate::ops::read::{Seen, standings};
 use crate::tasks::health::{self, Trouble};
 use axum::extract::State;
 use axum::http::header;

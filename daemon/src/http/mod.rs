@@ -3,31 +3,20 @@
 //! The socket has mode 0600 in a directory of mode 0700, and the kernel names the user behind each connection.
 
 mod connections;
-mod convergence;
-mod dht;
-mod diff;
 mod doctor;
-mod grants;
-mod history;
-mod lab;
-pub(crate) mod members;
 mod metrics;
-mod overlay;
-pub(crate) mod read;
 mod room;
-mod store;
 mod stream;
-mod trace;
-mod write;
 
-pub(crate) use dht::ask_owners;
-pub(crate) use overlay::make_invite;
-pub(crate) use read::{cell_of, content, page};
+pub(crate) use crate::ops::dht::ask_owners;
+pub(crate) use crate::ops::overlay::make_invite;
+pub(crate) use crate::ops::read::{cell_of, content, page};
+pub(crate) use crate::ops::write::{commit, write_failure};
 pub(crate) use room::Room;
-pub(crate) use write::{commit, write_failure};
 
 use crate::events::observe::Row;
 use crate::handle::Shared;
+use crate::ops::{convergence, dht, diff, grants, history, lab, members, overlay, read, store, trace, write};
 use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::request::Parts;
@@ -36,11 +25,12 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use chinwag_api::event::Level;
-use chinwag_api::json::{parse, plain};
+pub(crate) use chinwag_api::json::parse;
+use chinwag_api::json::plain;
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Failure, Index, Kind, paths};
 use chinwag_base::key::printable;
-use room::Text;
+pub(crate) use room::Text;
 use serde::de::DeserializeOwned;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -194,7 +184,7 @@ async fn wrong_method(request: Request) -> Refused {
 }
 
 /// A reply: one JSON object with its schema.
-struct Reply<T>(T);
+pub(crate) struct Reply<T>(pub(crate) T);
 
 impl<T: Schema> IntoResponse for Reply<T> {
     fn into_response(self) -> Response {
@@ -204,7 +194,7 @@ impl<T: Schema> IntoResponse for Reply<T> {
 
 /// Parses or encodes JSON, on another thread if it is large. A busy worker of the runtime delays the sockets of other clients
 /// and of peers. Requests don't queue for these threads, because each holds its data meanwhile.
-async fn offload<T: Send + 'static>(
+pub(crate) async fn offload<T: Send + 'static>(
     is_large: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
@@ -218,7 +208,7 @@ async fn offload<T: Send + 'static>(
 }
 
 /// A refusal, with the status that its kind has.
-struct Refused(Failure);
+pub(crate) struct Refused(pub(crate) Failure);
 
 impl<E: Into<Failure>> From<E> for Refused {
     fn from(error: E) -> Self {
@@ -234,7 +224,7 @@ impl IntoResponse for Refused {
     }
 }
 
-type Answered<T> = Result<Reply<T>, Refused>;
+pub(crate) type Answered<T> = Result<Reply<T>, Refused>;
 
 /// Members by state.
 pub(crate) async fn members(shared: &Shared) -> Result<chinwag_api::Counts, Failure> {
@@ -259,10 +249,10 @@ pub(crate) fn parse_query<T: DeserializeOwned>(request: &axum::http::Uri) -> Res
     )
 }
 
-type Daemon = State<Arc<Shared>>;
+pub(crate) type Daemon = State<Arc<Shared>>;
 
 /// The end of a path: a member's name, a key or a hash.
-struct Segment(String);
+pub(crate) struct Segment(pub(crate) String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Segment {
     type Rejection = Refused;

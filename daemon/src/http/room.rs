@@ -79,7 +79,7 @@ pub(super) async fn charge(answers: &Room, response: Response) -> Response {
 
 /// A request's body, whole. It takes room for as long as the request is worked on.
 #[derive(Default)]
-pub(super) struct Text {
+pub(crate) struct Text {
     bytes: Vec<u8>,
     _room: Option<Permit>,
 }

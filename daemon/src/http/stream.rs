@@ -3,11 +3,11 @@
 //! A stream is made frame by frame, when the connection has room for the next one. Changes and events are frames that all
 //! clients share ([`crate::events::listeners`]). So a client that does not read makes the daemon hold a few frames and no more.
 
-use super::read::{parse_pattern, shown};
 use super::room::held;
 use super::{Daemon, Refused, parse_query};
 use crate::events::listeners::{Missed, Reader, encode};
 use crate::handle::Shared;
+use crate::ops::read::{parse_pattern, shown};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri, header};

@@ -7,7 +7,7 @@ use super::throttle::{Kind, Throttle};
 use crate::events::EventLog;
 use crate::events::effect::op;
 use crate::events::names::Names;
-use crate::http::read::in_command;
+use crate::ops::read::in_command;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_CONFLICTS_MAX;
 use chinwag_base::{Key, Moment, WallTime};

@@ -1,12 +1,12 @@
 //! Evicting members, and giving them other grants.
 
 use super::members::{Named, named};
-use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
 use crate::engine::Engine;
 use crate::engine::driver::Command;
 use crate::events::names;
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::admission::Admission;
 use crate::store::home::Papers;
 use axum::extract::State;
@@ -63,7 +63,7 @@ async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, F
     }
 }
 
-pub(super) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
+pub(crate) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
     let engine = daemon.running().await?;
     papers(&engine)?;
     let (members, roll) = (shown(&engine).await?, engine.door.roll());
@@ -123,7 +123,7 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
     }
 }
 
-pub(super) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
+pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
     let request: GrantRequest = parse(&body)?;
     let engine = daemon.member().await?;
     let overlay = papers(&engine)?;
@@ -188,7 +188,7 @@ fn changed_terms(
 }
 
 /// Refuses an end for an admin's grant: with the last admin's, the overlay would end too.
-pub(super) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
+pub(crate) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
     match (role, for_s) {
         (Role::Admin, Some(_)) => Err(Failure::new(Kind::BadRequest, "an admin's membership has no end")),
         _ => Ok(()),
@@ -204,7 +204,7 @@ fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
     }
 }
 
-pub(super) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted> {
+pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted> {
     let EvictRequest { member, root, renew, readmit, dry_run } = parse(&body)?;
     let engine = daemon.running().await?;
     let overlay = papers(&engine)?;

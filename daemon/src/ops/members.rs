@@ -1,11 +1,11 @@
 //! Members, and the evidence for their state.
 
 use super::read::standings;
-use super::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
 use crate::events::names;
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::net::transport::Path;
 use axum::extract::State;
 use axum::http::Uri;
@@ -20,7 +20,7 @@ use chinwag_node::{Node, Reply as Answer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub(super) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members> {
+pub(crate) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members> {
     let MembersQuery { all } = parse_query(&uri)?;
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
@@ -155,7 +155,7 @@ fn in_use(announced: &[Address], connected: Option<Address>) -> Option<Address> 
     Some(same.copied().unwrap_or(connected))
 }
 
-pub(super) const fn state(state: Standing) -> MemberState {
+pub(crate) const fn state(state: Standing) -> MemberState {
     match state {
         Standing::Alive => MemberState::Alive,
         Standing::Suspect => MemberState::Suspect,
@@ -164,7 +164,7 @@ pub(super) const fn state(state: Standing) -> MemberState {
     }
 }
 
-pub(super) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> Answered<Explained> {
+pub(crate) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> Answered<Explained> {
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
     let look = move |node: &Node, observer: &Observer, now: Moment| {
@@ -189,7 +189,7 @@ pub(super) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> An
 }
 
 /// The member that a client means by `typed`; see [`names::find`].
-pub(super) fn meant(
+pub(crate) fn meant(
     node: &Node,
     observer: &Observer,
     now: Moment,
@@ -203,16 +203,16 @@ pub(super) fn meant(
 }
 
 /// A node that a client has named.
-pub(super) struct Named {
-    pub(super) name: String,
-    pub(super) id: NodeId,
+pub(crate) struct Named {
+    pub(crate) name: String,
+    pub(crate) id: NodeId,
 }
 
 /// The member that a client names to a command that can't be undone, or any node by its whole id.
 ///
 /// # Errors
 /// If there is none, or its name isn't whole.
-pub(super) async fn named(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
+pub(crate) async fn named(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
     let typed = member.clone();
     let found = engine.look(move |node, observer, now| meant(node, observer, now, &typed)).await?;
     match (found, member.parse::<NodeId>()) {
@@ -233,7 +233,7 @@ fn is_prefix(typed: &str, name: &str) -> bool {
     name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
 }
 
-pub(super) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
+pub(crate) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
     let engine = daemon.running().await?;
     let ask = |request| chinwag_membership::Input::Reach { request };
     let Answer::Membership(chinwag_membership::Reply::Reached(reached)) = engine.call(ask).await? else {

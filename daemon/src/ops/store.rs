@@ -1,14 +1,14 @@
 //! The store: checked, compacted, and copied to a snapshot.
 
-use super::{Answered, Daemon, Reply, parse_query};
 use crate::doctor::check_running;
 use crate::engine::driver::Command;
+use crate::http::{Answered, Daemon, Reply, parse_query};
 use crate::ops::snapshots;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{Check, CheckQuery, Compacted, Failure, Kind, SnapshotTaken};
 
-pub(super) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
+pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
     let query: CheckQuery = parse_query(&uri)?;
     let alone = daemon.checking.clone().try_lock_owned().map_err(|_| {
         Failure::new(Kind::Busy, "another check is under way").hint("try again when it has ended")
@@ -33,7 +33,7 @@ pub(super) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
     ))
 }
 
-pub(super) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
+pub(crate) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
     let engine = daemon.running().await?;
     let compacted = engine.ask(Command::Compact).await?.map_err(|why| {
         Failure::new(Kind::Storage, "the store could not be compacted; nothing is lost")
@@ -52,7 +52,7 @@ pub(super) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
     Ok(Reply(engine.look(look).await?))
 }
 
-pub(super) async fn snapshot(State(daemon): Daemon) -> Answered<SnapshotTaken> {
+pub(crate) async fn snapshot(State(daemon): Daemon) -> Answered<SnapshotTaken> {
     // To the end, whether or not the client still waits.
     let taken = tokio::spawn(async move { snapshots::take(&daemon).await }).await;
     let ended = |e: tokio::task::JoinError| {

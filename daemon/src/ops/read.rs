@@ -1,12 +1,12 @@
 //! Looking: version, status, cells, keys.
 
 use super::members::{OFFLINE, silence};
-use super::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::clock;
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::{Observer, cell_kind, dot_text};
 use crate::handle::Shared;
+use crate::http::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
 use crate::tasks::health;
@@ -35,7 +35,7 @@ use tokio::task::yield_now;
 /// How long a read waits for the write that it should see, unless the client says.
 const AFTER_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) async fn version() -> Reply<Version> {
+pub(crate) async fn version() -> Reply<Version> {
     Reply(Version {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
@@ -43,7 +43,7 @@ pub(super) async fn version() -> Reply<Version> {
     })
 }
 
-pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
+pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
     let engine = daemon.running().await?;
     engine.answers()?;
     engine.storage.probe();
@@ -89,7 +89,7 @@ pub(super) async fn status(State(daemon): Daemon) -> Answered<Status> {
     }))
 }
 
-pub(super) fn overlay(engine: &Engine) -> Option<Overlay> {
+pub(crate) fn overlay(engine: &Engine) -> Option<Overlay> {
     engine.papers.as_ref().map(|p| Overlay { name: p.name.clone(), id: p.overlay() })
 }
 
@@ -97,14 +97,14 @@ pub(super) fn overlay(engine: &Engine) -> Option<Overlay> {
 pub(crate) struct Seen {
     pub(crate) members: Counts,
     phi_highest: Option<Phi>,
-    pub(super) keys: u64,
+    pub(crate) keys: u64,
     conflicts: u64,
     digest: chinwag_base::Digest,
     pub(crate) in_step: InStep,
     pub(crate) only_here: u64,
     coming: Option<Coming>,
-    pub(super) queue: u64,
-    pub(super) dht: DhtStatus,
+    pub(crate) queue: u64,
+    pub(crate) dht: DhtStatus,
     /// Members that do not answer, where no other can verify that they are down.
     silent: Vec<Problem>,
 }
@@ -183,11 +183,11 @@ fn dht_status(node: &Node) -> DhtStatus {
 }
 
 /// What is known of each peer's state.
-pub(super) fn standings(node: &Node) -> BTreeMap<NodeId, PeerView> {
+pub(crate) fn standings(node: &Node) -> BTreeMap<NodeId, PeerView> {
     node.gossip().peers().map(|view| (view.peer, view)).collect()
 }
 
-pub(super) async fn health(State(daemon): Daemon) -> Response {
+pub(crate) async fn health(State(daemon): Daemon) -> Response {
     let problems: Vec<Problem> = health::troubles(&daemon).await.into_iter().map(Into::into).collect();
     if let Ok(engine) = daemon.engine.try_read()
         && let Some(engine) = engine.as_ref()
@@ -199,7 +199,7 @@ pub(super) async fn health(State(daemon): Daemon) -> Response {
     (status, Reply(Health { ok, problems })).into_response()
 }
 
-pub(super) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -> Result<Response, Refused> {
+pub(crate) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -> Result<Response, Refused> {
     let (key, field) = paths::cell_of(uri.path()).ok_or_else(bad_path)?;
     let query: CellQuery = parse_query(&uri)?;
     let key = parse_field(&key, &field)?;
@@ -220,7 +220,7 @@ pub(super) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) ->
 }
 
 /// A path with a broken escape.
-pub(super) fn bad_path() -> Failure {
+pub(crate) fn bad_path() -> Failure {
     Failure::new(Kind::BadRequest, "the path is not valid")
         .because("`%` begins an escape of two hexadecimal digits, and together they are UTF-8")
 }
@@ -247,7 +247,7 @@ fn no_such_key(key: &Key, keys: &[Key], is_by_hand: bool) -> Failure {
 }
 
 /// What is told of a key, or a field, under which this has been read.
-pub(super) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, observer: &Observer) -> Cell {
+pub(crate) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, observer: &Observer) -> Cell {
     let replica = node.gossip().replica();
     let content = content(read, siblings, &|dot| observer.name(&dot.replica.node));
     Cell { version: replica.version(key), ..cell_of(key, content, &replica.expiries(key)) }
@@ -319,12 +319,12 @@ async fn follow(engine: &Engine, token: Option<&Token>, timeout_ms: Option<u64>)
 const SUGGESTION_KEYS_MAX: usize = 10_000;
 
 /// Keys that a suggestion can be made from. They are compared elsewhere than on the driver's task.
-pub(super) fn some_keys(node: &Node) -> Vec<Key> {
+pub(crate) fn some_keys(node: &Node) -> Vec<Key> {
     node.gossip().replica().keys().take(SUGGESTION_KEYS_MAX).collect()
 }
 
 /// The key that was probably meant.
-pub(super) fn nearest(wanted: &str, keys: &[Key]) -> Option<String> {
+pub(crate) fn nearest(wanted: &str, keys: &[Key]) -> Option<String> {
     keys.iter()
         .map(|key| (strsim::jaro_winkler(key.as_str(), wanted), key))
         .filter(|(likeness, _)| *likeness > 0.8)
@@ -362,7 +362,7 @@ pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> Stri
     }
 }
 
-pub(super) async fn cells(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
+pub(crate) async fn cells(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
     let CellsQuery { prefix, siblings, limit, after, after_write, timeout_ms } = parse_query(&uri)?;
     let engine = daemon.running().await?;
     follow(&engine, after_write.as_ref(), timeout_ms).await?;
@@ -409,7 +409,7 @@ pub(crate) async fn page(
     }
 }
 
-pub(super) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
+pub(crate) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
     let query: KeysQuery = parse_query(&uri)?;
     let pattern = query.pattern.as_deref().map_or_else(|| Ok(Pattern::all()), parse_pattern)?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
@@ -440,7 +440,7 @@ pub(super) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
     Ok(Reply(Keys { keys, next }))
 }
 
-pub(super) fn parse_pattern(text: &str) -> Result<Pattern, Failure> {
+pub(crate) fn parse_pattern(text: &str) -> Result<Pattern, Failure> {
     text.parse().map_err(|e: chinwag_base::PatternError| Failure::new(Kind::BadRequest, e.to_string()))
 }
 
@@ -497,17 +497,17 @@ pub(crate) fn dots(token: &Token) -> Result<Vec<Dot>, Failure> {
 }
 
 /// What `join` tells at its end.
-pub(super) async fn seen(daemon: &Shared) -> Result<Seen, Failure> {
+pub(crate) async fn seen(daemon: &Shared) -> Result<Seen, Failure> {
     Ok(daemon.running().await?.look(Seen::look).await?)
 }
 
 /// A key, for the operations and the paths alike.
-pub(super) fn parse_key(text: &str) -> Result<Key, Failure> {
+pub(crate) fn parse_key(text: &str) -> Result<Key, Failure> {
     text.parse().map_err(key_failure)
 }
 
 /// A field of a key: the names down to it. None is the key itself.
-pub(super) fn parse_field(key: &str, field: &[String]) -> Result<Key, Failure> {
+pub(crate) fn parse_field(key: &str, field: &[String]) -> Result<Key, Failure> {
     field.iter().try_fold(parse_key(key)?, |key, name| key.field(name).map_err(key_failure))
 }
 

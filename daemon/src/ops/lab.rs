@@ -1,10 +1,10 @@
 //! Faults that a lab injects.
 
-use super::{Answered, Daemon, Reply, Text, parse};
+use crate::http::{Answered, Daemon, Reply, Text, parse};
 use axum::extract::State;
 use chinwag_api::{Failure, Kind, LabCut};
 
-pub(super) async fn cut(State(daemon): Daemon, body: Text) -> Answered<LabCut> {
+pub(crate) async fn cut(State(daemon): Daemon, body: Text) -> Answered<LabCut> {
     if !daemon.config.lab {
         return Err(Failure::new(Kind::Refused, "only the daemons of a lab can be cut off")
             .because("this one was not started by `chinwag lab`")

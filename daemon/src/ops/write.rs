@@ -2,10 +2,10 @@
 
 use super::members::state;
 use super::read::{in_command, nearest, parse_field, some_keys, token};
-use super::{Daemon, Refused, Reply, Text, offload};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::{Observer, cell_kind};
+use crate::http::{Daemon, Refused, Reply, Text, offload};
 use axum::extract::State;
 use axum::http::StatusCode;
 use chinwag_api::{
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// A larger body, such as a few hundred small operations, is parsed on another thread.
 const LARGE_BODY_BYTES: usize = 8 * 1024;
 
-pub(super) async fn write(
+pub(crate) async fn write(
     State(daemon): Daemon,
     body: Text,
 ) -> Result<(StatusCode, Reply<WriteReply>), Refused> {

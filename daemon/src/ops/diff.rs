@@ -1,8 +1,8 @@
 //! The writes that a member and this daemon lack of each other.
 
 use super::members::meant;
-use super::{Answered, Daemon, Reply, Segment};
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Reply, Segment};
 use axum::extract::State;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
@@ -11,7 +11,7 @@ use chinwag_node::Node;
 /// Keys that are listed. Of further ones only the number is.
 const KEYS_MAX: usize = 1_000;
 
-pub(super) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answered<Diff> {
+pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answered<Diff> {
     let look = move |node: &Node, observer: &Observer, now: Moment| {
         let member = meant(node, observer, now, &name)?;
         if member.id == node.membership().me() {

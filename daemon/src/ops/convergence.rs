@@ -1,9 +1,9 @@
 //! Waits until the members hold the same state.
 
-use super::{Answered, Daemon, Reply, parse_query};
 use crate::clock;
 use crate::engine::driver::Command;
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Reply, parse_query};
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 /// The longest pause between two looks at the node. The first ones are shorter, because most waits take one round trip.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-pub(super) async fn convergence(State(daemon): Daemon, uri: Uri) -> Answered<Convergence> {
+pub(crate) async fn convergence(State(daemon): Daemon, uri: Uri) -> Answered<Convergence> {
     let ConvergenceQuery { online, timeout_ms } = parse_query(&uri)?;
     let since = clock::now();
     let mut pause = Duration::from_millis(2);

@@ -1,8 +1,8 @@
 //! The way of a write to each member.
 
 use super::read::{bad_path, in_command, parse_field};
-use super::{Answered, Daemon, Reply};
 use crate::events::observe::{Observer, arrival, dot_text};
+use crate::http::{Answered, Daemon, Reply};
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath, paths};
@@ -10,7 +10,7 @@ use chinwag_base::NodeId;
 use chinwag_gossip::{Footprint, TraceError};
 use chinwag_node::{Node, Reply as Answer};
 
-pub(super) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
+pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
     let (key, field) = paths::trace_of(uri.path()).ok_or_else(bad_path)?;
     let key = parse_field(&key, &field)?;
     let engine = daemon.running().await?;

@@ -1,10 +1,10 @@
 //! Records of the DHT: put, get, find, and what is held here.
 
 use super::read::{content, nearest, parse_key};
-use super::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
 use crate::clock;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
 use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
@@ -29,7 +29,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// A longer life is a typing error: a hundred years. Without an end a record is kept for good.
 const LIFE_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
 
-pub(super) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWritten> {
+pub(crate) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWritten> {
     let request = DhtWrite::from_json(&body)?;
     let key = parse_key(&request.key)?;
     let value = |bytes: &chinwag_api::Bytes| -> Result<Value, Failure> {
@@ -74,7 +74,7 @@ fn unasked_names(
     names
 }
 
-pub(super) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtCell> {
+pub(crate) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtCell> {
     let key = parse_key(&key)?;
     let query: DhtCellQuery = parse_query(&uri)?;
     let engine = daemon.running().await?;
@@ -107,12 +107,12 @@ pub(super) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri)
     }))
 }
 
-pub(super) async fn find_cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtFound> {
+pub(crate) async fn find_cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtFound> {
     let key = RecordKey::Cell(parse_key(&key)?);
     find(&*daemon.running().await?, key, &uri).await
 }
 
-pub(super) async fn find_blob(State(daemon): Daemon, Segment(hash): Segment, uri: Uri) -> Answered<DhtFound> {
+pub(crate) async fn find_blob(State(daemon): Daemon, Segment(hash): Segment, uri: Uri) -> Answered<DhtFound> {
     let key = RecordKey::Blob(parse_hash(&hash)?);
     find(&*daemon.running().await?, key, &uri).await
 }
@@ -135,7 +135,7 @@ async fn find(engine: &Engine, key: RecordKey, uri: &Uri) -> Answered<DhtFound> 
     }))
 }
 
-pub(super) async fn put_blob(State(daemon): Daemon, uri: Uri, body: Text) -> Answered<DhtBlob> {
+pub(crate) async fn put_blob(State(daemon): Daemon, uri: Uri, body: Text) -> Answered<DhtBlob> {
     let query: DhtBlobQuery = parse_query(&uri)?;
     if body.len() > RECORD_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a blob of {} bytes is too large", body.len()))
@@ -159,7 +159,7 @@ pub(super) async fn put_blob(State(daemon): Daemon, uri: Uri, body: Text) -> Ans
     }))
 }
 
-pub(super) async fn blob(
+pub(crate) async fn blob(
     State(daemon): Daemon,
     Segment(hash): Segment,
     uri: Uri,
@@ -188,7 +188,7 @@ pub(super) async fn blob(
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-pub(super) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtRecords> {
+pub(crate) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtRecords> {
     let query: DhtRecordsQuery = parse_query(&uri)?;
     let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
     let after = query.after.as_deref().map(parse_place).transpose()?;

@@ -1,7 +1,7 @@
 //! The recorded states of the members, and the latest changes.
 
-use super::{Answered, Daemon, Reply, parse_query};
 use crate::events::observe::Observer;
+use crate::http::{Answered, Daemon, Reply, parse_query};
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{History, HistoryMember, HistoryQuery, WholeHistory, Writes, WritesQuery};
@@ -9,7 +9,7 @@ use chinwag_base::limits::LATEST_WRITES_MAX;
 use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
 
-pub(super) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History> {
+pub(crate) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History> {
     let query: HistoryQuery = parse_query(&uri)?;
     let since =
         query.after.zip(query.rows).and_then(|(after, rows)| daemon.history.ring().since(after, rows));
@@ -36,7 +36,7 @@ pub(super) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History
     Ok(Reply(History::Whole(whole)))
 }
 
-pub(super) async fn writes(State(daemon): Daemon, uri: Uri) -> Answered<Writes> {
+pub(crate) async fn writes(State(daemon): Daemon, uri: Uri) -> Answered<Writes> {
     let query: WritesQuery = parse_query(&uri)?;
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
     let look = move |node: &Node, observer: &Observer, _| observer.latest(limit, node);

@@ -2,11 +2,11 @@
 
 use super::grants::check_end;
 use super::read::{overlay, seen};
-use super::{Answered, Daemon, Reply, Text, parse};
 use crate::clock;
 use crate::engine::driver::{Ending, Stopped};
 use crate::events::observe::Observer;
 use crate::handle::{OwnStore, Shared};
+use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::Redeemed;
 use crate::net::transport::admission::Admission;
 use crate::ops::inviting::addresses_to_print;
@@ -33,7 +33,7 @@ const INVITE_LIFE: Duration = Duration::from_secs(10 * 60);
 /// How long a join waits until it has met its inviter's state, once it is admitted.
 const MEET_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitReply> {
+pub(crate) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitReply> {
     let request: InitRequest = parse(&body)?;
     let _alone = daemon.entering.lock().await;
     let (papers, root) = daemon.home.found(request.name, request.keep_root, clock::entropy)?;
@@ -46,7 +46,7 @@ pub(super) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitRepl
     }))
 }
 
-pub(super) async fn invite(State(daemon): Daemon, body: Text) -> Answered<InviteReply> {
+pub(crate) async fn invite(State(daemon): Daemon, body: Text) -> Answered<InviteReply> {
     let request: InviteRequest = parse(&body)?;
     let uses = request.uses.unwrap_or(1);
     let life = request.expires_s.map_or(INVITE_LIFE, Duration::from_secs);
@@ -145,7 +145,7 @@ pub(crate) async fn make_invite(
     })
 }
 
-pub(super) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinReply> {
+pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinReply> {
     let request: JoinRequest = parse(&body)?;
     let started = Instant::now();
     let invite = crate::config::parse_invite(&request.token)?;
@@ -255,16 +255,16 @@ async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn leave(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {
+pub(crate) async fn leave(State(daemon): Daemon, body: Text) -> Answered<LeaveReply> {
     let LeaveRequest { force } = parse(&body)?;
     Ok(Reply(crate::ops::leave::leave(&daemon, force, None).await?))
 }
 
-pub(super) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
+pub(crate) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
     Ok(Reply(crate::ops::leave::hand_over(&*daemon.running().await?).await?))
 }
 
-pub(super) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
+pub(crate) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
     let StopRequest { restart } = parse(&body)?;
     let (verb, ending) = if restart { ("restart", Ending::Restart) } else { ("stop", Ending::Stop) };
     if let Some(command) = service::systemctl(verb) {
