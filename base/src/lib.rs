@@ -19,6 +19,7 @@ pub mod pattern;
 pub mod role;
 pub mod roll;
 pub mod root_code;
+pub mod rtt;
 pub mod tag;
 pub mod time;
 
@@ -35,6 +36,7 @@ pub use pattern::{Pattern, PatternError};
 pub use role::Role;
 pub use roll::{Exclusion, Notice, Roll};
 pub use root_code::{RootCode, RootCodeError};
+pub use rtt::RttEstimator;
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};
 

@@ -4,6 +4,7 @@
 //! An owner that hasn't answered within its RTO is *late*: the next member in the ranking is asked as well, and the
 //! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs one message.
 
+use chinwag_base::RttEstimator;
 use std::time::Duration;
 
 /// Before the first measurement.
@@ -17,40 +18,27 @@ const RTO_MAX: Duration = Duration::from_secs(2);
 
 /// Round-trip estimate for one peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct RoundTrips {
-    smoothed: Option<Duration>,
-    variance: Duration,
-}
+pub(crate) struct RoundTrips(RttEstimator);
 
 impl RoundTrips {
     /// Uses an estimate from elsewhere until the first measurement.
     pub(crate) fn hint(&mut self, rtt: Duration) {
-        if self.smoothed.is_none() {
-            self.smoothed = Some(rtt);
-            self.variance = rtt / 2;
+        if self.smoothed().is_none() {
+            self.0.sample(rtt);
         }
     }
 
-    /// Adds a measurement (RFC 6298, 2.2 and 2.3).
     pub(crate) fn measured(&mut self, rtt: Duration) {
-        match self.smoothed {
-            None => self.hint(rtt),
-            Some(smoothed) => {
-                self.variance = self.variance * 3 / 4 + smoothed.abs_diff(rtt) / 4;
-                self.smoothed = Some(smoothed * 7 / 8 + rtt / 8);
-            }
-        }
+        self.0.sample(rtt);
     }
 
-    /// The smoothed round-trip time, if known.
     pub(crate) fn smoothed(&self) -> Option<Duration> {
-        self.smoothed
+        self.0.smoothed()
     }
 
     /// The time without an answer after which the peer is late.
     pub(crate) fn timeout(&self) -> Duration {
-        let timeout = self.smoothed.map(|smoothed| smoothed + GRANULARITY.max(self.variance * 4));
-        timeout.unwrap_or(RTO_INITIAL).clamp(RTO_MIN, RTO_MAX)
+        self.0.rto(GRANULARITY).unwrap_or(RTO_INITIAL).clamp(RTO_MIN, RTO_MAX)
     }
 }
 

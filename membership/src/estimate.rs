@@ -7,7 +7,7 @@
 //!   in a row failed, each with probability p, or because it stalls; S(t) is the probability of a stall longer than t.
 //!   Each prober measures p over its live peers; each member measures and advertises its own mean stall.
 
-use chinwag_base::Moment;
+use chinwag_base::{Moment, RttEstimator};
 use std::time::Duration;
 
 /// A shorter time-out would measure the scheduler of a busy machine.
@@ -30,24 +30,13 @@ const PHI_MAX: f64 = 99.9;
 /// Round-trip estimate for one peer.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RoundTrip {
-    smoothed: Option<Duration>,
-    variation: Duration,
+    estimator: RttEstimator,
     backoff: u8,
 }
 
 impl RoundTrip {
-    /// RFC 6298, 2.2 and 2.3.
     pub(crate) fn sample(&mut self, rtt: Duration) {
-        match self.smoothed {
-            None => {
-                self.smoothed = Some(rtt);
-                self.variation = rtt / 2;
-            }
-            Some(smoothed) => {
-                self.variation = (self.variation * 3 + smoothed.abs_diff(rtt)) / 4;
-                self.smoothed = Some((smoothed * 7 + rtt) / 8);
-            }
-        }
+        self.estimator.sample(rtt);
         self.backoff = 0;
     }
 
@@ -58,14 +47,14 @@ impl RoundTrip {
     }
 
     pub(crate) fn smoothed(&self) -> Option<Duration> {
-        self.smoothed
+        self.estimator.smoothed()
     }
 
     /// Retransmission time-out, or `initial` before the first measurement. RFC 6298 adds at least the clock
     /// granularity; this adds at least one more round trip, because a few similar samples would otherwise give a
     /// time-out that the next ack misses, and an investigation costs more than the longer wait.
     pub(crate) fn rto(&self, initial: Duration) -> Duration {
-        let base = self.smoothed.map_or(initial, |smoothed| smoothed + smoothed.max(self.variation * 4));
+        let base = self.smoothed().and_then(|smoothed| self.estimator.rto(smoothed)).unwrap_or(initial);
         (base.clamp(RTO_MIN, RTO_MAX) * (1 << self.backoff)).min(RTO_MAX)
     }
 }

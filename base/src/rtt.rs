@@ -1,0 +1,32 @@
+//! The round-trip estimator of TCP (Jacobson, "Congestion Avoidance and Control", SIGCOMM 1988; RFC 6298, section 2).
+
+use std::time::Duration;
+
+/// The smoothed round-trip time to one peer, and its variation. Callers add their own bounds and back-off.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RttEstimator {
+    smoothed: Option<Duration>,
+    variation: Duration,
+}
+
+impl RttEstimator {
+    /// Adds a measured round trip (RFC 6298, 2.2 and 2.3).
+    pub fn sample(&mut self, rtt: Duration) {
+        (self.smoothed, self.variation) = match self.smoothed {
+            None => (Some(rtt), rtt / 2),
+            Some(smoothed) => {
+                (Some((smoothed * 7 + rtt) / 8), (self.variation * 3 + smoothed.abs_diff(rtt)) / 4)
+            }
+        };
+    }
+
+    /// SRTT; `None` before the first sample.
+    pub fn smoothed(&self) -> Option<Duration> {
+        self.smoothed
+    }
+
+    /// The retransmission timeout, SRTT + max(`margin_min`, 4 RTTVAR); `None` before the first sample.
+    pub fn rto(&self, margin_min: Duration) -> Option<Duration> {
+        self.smoothed.map(|smoothed| smoothed + margin_min.max(self.variation * 4))
+    }
+}
