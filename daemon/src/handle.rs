@@ -1,6 +1,5 @@
 //! A daemon: an engine on a home, a name in the runtime directory, and the API.
 
-use crate::clock;
 use crate::config::Config;
 use crate::engine::driver::{Command, Ending, Stopped};
 use crate::engine::{Engine, Unanswered};
@@ -9,7 +8,6 @@ use crate::events::history::History;
 use crate::events::listeners::{Listeners, Reader};
 use crate::events::observe::Row;
 use crate::http;
-use crate::lock;
 use crate::ops::join::enter;
 use crate::ops::snapshots;
 use crate::store::home::{Home, Papers};
@@ -26,6 +24,8 @@ use chinwag_base::{Address, Generation, Invite, Key, Moment, Name, NodeId, Tags,
 use chinwag_crdt::{Op, Read};
 use chinwag_dht::Ask;
 use chinwag_gossip::{Wait, Written};
+use chinwag_os::clock;
+use chinwag_os::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::UnixListener;

@@ -19,7 +19,6 @@
 //!                      └────────────────────────────┘
 //! ```
 
-mod clock;
 pub mod config;
 pub mod doctor;
 mod engine;
@@ -47,10 +46,3 @@ pub use net::transport;
 pub use ops::snapshots;
 pub use process::{command, failure_in_log, found, log_file, main, name_at, run};
 pub use store::home;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks, and ignores poisoning: all data behind these locks is valid between two statements.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -5,7 +5,7 @@ use crate::purity::scan::Source;
 use crate::{fixtures, shown, tree};
 
 /// Our crates that a crate may import, including dev-dependencies. `world` and `fake` are for tests only. A new crate needs a row.
-const ARROWS: [(&str, &[&str]); 13] = [
+const ARROWS: [(&str, &[&str]); 14] = [
     ("base", &[]),
     ("world", &["base"]),
     ("fake", &[]),
@@ -16,9 +16,10 @@ const ARROWS: [(&str, &[&str]); 13] = [
     ("node", &["base", "membership", "crdt", "gossip", "dht", "world"]),
     ("sim", &["base", "membership", "crdt", "gossip", "dht", "node", "world"]),
     ("model", &["base", "membership", "crdt"]),
-    ("api", &["base", "fake"]),
-    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "api", "world"]),
-    ("cli", &["base", "api", "daemon", "fake"]),
+    ("os", &["base"]),
+    ("api", &["base", "os", "fake"]),
+    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
+    ("cli", &["base", "os", "api", "daemon", "fake"]),
 ];
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses entropy except

@@ -237,9 +237,9 @@ fn root(home: &Home, overlay: OverlayId) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock;
     use chinwag_api::Verdict;
     use chinwag_base::{Grant, Keypair, Role};
+    use chinwag_os::clock;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::PathBuf;
 

@@ -1,10 +1,8 @@
 //! A running daemon: its listeners, its connections, its network, its clock.
 
 use super::{clocks, quic, span};
-use crate::clock;
 use crate::engine::gauges::Gauges;
 use crate::handle::Shared;
-use crate::lock;
 use crate::net::nat::Report;
 use crate::ops::join::places;
 use crate::ops::members::{OFFLINE, silence};
@@ -16,6 +14,8 @@ use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{Address, NodeId, tag};
 use chinwag_membership::State;
+use chinwag_os::clock;
+use chinwag_os::lock;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -1,9 +1,7 @@
 //! The daemon's admission decisions: verifies grants, refuses evicted nodes, and redeems invites.
 
-use crate::clock;
 use crate::events::EventLog;
 use crate::events::observe::Row;
-use crate::lock;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::store::home::{Home, Papers};
 use crate::store::members;
@@ -13,6 +11,8 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::{
     Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
 };
+use chinwag_os::clock;
+use chinwag_os::lock;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};

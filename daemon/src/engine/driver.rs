@@ -3,20 +3,17 @@
 //! Order matters after a pause: first the node is told how long it did not run, then it is given the frames that
 //! waited, and only then does a timer run. Otherwise a laptop that wakes up would suspect all members.
 
-use crate::clock::{self, Timer};
 use crate::engine::admit::Door;
 use crate::engine::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::history::Recorder;
 use crate::events::observe::{Observer, Row};
-use crate::lock;
 use crate::net::nat::Mapper;
 use crate::net::transport::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::store::ages::AgesFile;
 use crate::store::dht::{RecordStorage, RecordsStored};
 use crate::store::members::MembersWriter;
 use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
-use crate::tasks::health::Progress;
 use chinwag_api::event::Level;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Address, Core, Digest, Generation, Lane, Moment, NodeId, Notice, RequestId};
@@ -24,6 +21,9 @@ use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::{Input as Membership, Lost, Route};
 use chinwag_node::{Input, Node, Output, Reply};
+use chinwag_os::Progress;
+use chinwag_os::clock::{self, Timer};
+use chinwag_os::lock;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

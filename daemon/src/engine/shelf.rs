@@ -6,15 +6,15 @@
 //! read at the first attempt, is read on another thread, and found by the second question. Blobs that were read or
 //! fetched a moment ago are answered from memory.
 
-use crate::clock;
 use crate::engine::driver::Command;
-use crate::lock;
 use crate::net::kad::Shelf;
 use crate::store::dht::RecordReader;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{SHELF_FETCHED_BLOBS_MAX, SHELF_FETCHES_MAX, SHELF_READS_PER_SECOND_MAX};
 use chinwag_dht::{Ask, BlobHash, Content, Outcome, Record, RecordKey, ValidRecord};
 use chinwag_node::Reply;
+use chinwag_os::clock;
+use chinwag_os::lock;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

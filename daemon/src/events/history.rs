@@ -7,16 +7,16 @@
 mod file;
 mod ring;
 
-use crate::clock;
 use crate::events::EventLog;
 use crate::events::observe::Row;
-use crate::lock;
 use chinwag_api::event::Level;
 use chinwag_base::{Mark, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, What};
 use chinwag_gossip::Event as Gossip;
 use chinwag_membership::{Event as Membership, Liveness, State};
 use chinwag_node::{Event, Node};
+use chinwag_os::clock;
+use chinwag_os::lock;
 use file::Page;
 use ring::{Ring, Seen};
 use std::collections::BTreeMap;

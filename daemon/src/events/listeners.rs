@@ -6,11 +6,11 @@
 //! Each change has a *position*: the life of this daemon and a count. A watcher that comes back with a position reads on
 //! after it, if that part of the ring is still kept; else it starts over.
 
-use crate::lock;
 use chinwag_api::event::{CHANGE, EVENT, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
+use chinwag_os::lock;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;

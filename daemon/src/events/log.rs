@@ -7,12 +7,12 @@ mod line;
 
 pub use line::{Style, line};
 
-use crate::clock;
 use crate::config::{LogFormat, Logging};
 use crate::events::backlog;
 use crate::store::home::Home;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
+use chinwag_os::clock;
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::fs::{self, OpenOptions};

@@ -14,11 +14,11 @@ pub(crate) mod observe;
 
 use crate::events::listeners::{Listeners, Reader, Told};
 use crate::events::observe::Row;
-use crate::{clock, lock};
 use backlog::{Backlog, BacklogFile};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;
+use chinwag_os::{clock, lock};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

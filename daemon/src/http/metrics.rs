@@ -2,7 +2,6 @@
 //! times are collected meanwhile ([`crate::store::state::Meter`]). Labels are names of members, states and events, never keys.
 
 use super::{Daemon, Refused};
-use crate::clock;
 use crate::engine::gauges::Gauges;
 use crate::events::observe::Observer;
 use crate::ops::read::{Seen, standings};
@@ -14,6 +13,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
 use chinwag_node::Node;
+use chinwag_os::clock;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;

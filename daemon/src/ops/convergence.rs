@@ -1,6 +1,5 @@
 //! Waits until the members hold the same state.
 
-use crate::clock;
 use crate::engine::driver::Command;
 use crate::events::observe::Observer;
 use crate::http::{Answered, Daemon, Reply, parse_query};
@@ -11,6 +10,7 @@ use chinwag_api::{Convergence, ConvergenceQuery};
 use chinwag_base::{Moment, NodeId};
 use chinwag_gossip::{Convergence as Known, Input};
 use chinwag_node::Node;
+use chinwag_os::clock;
 use std::time::Duration;
 use tokio::time::sleep;
 

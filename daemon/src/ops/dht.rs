@@ -1,7 +1,6 @@
 //! Records of the DHT: put, get, find, and what is held here.
 
 use super::read::{content, nearest, parse_key};
-use crate::clock;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::Observer;
 use crate::http::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
@@ -22,6 +21,7 @@ use chinwag_dht::{
     Refusal, Verdict,
 };
 use chinwag_node::{Node, Reply as Answer};
+use chinwag_os::clock;
 use std::time::Duration;
 
 /// How long owners have for an answer, unless the client says. Below the time that the CLI waits for the daemon.

@@ -1,7 +1,6 @@
 //! Evicting members, and giving them other grants.
 
 use super::members::{Named, named};
-use crate::clock;
 use crate::engine::Engine;
 use crate::engine::driver::Command;
 use crate::events::names;
@@ -17,6 +16,7 @@ use chinwag_base::{
 };
 use chinwag_membership::Input;
 use chinwag_node::Node;
+use chinwag_os::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

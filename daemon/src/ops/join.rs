@@ -1,6 +1,5 @@
 //! Joining an overlay: redeems an invite and keeps the grant.
 
-use crate::clock;
 use crate::config::{JoinBy, parse_invite};
 use crate::events::EventLog;
 use crate::events::observe::Row;
@@ -11,6 +10,7 @@ use crate::store::state;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
+use chinwag_os::clock;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! Leaving an overlay for good: the request to the node, its errors, and the data directory afterwards.
 
-use crate::clock;
 use crate::engine::Engine;
 use crate::handle::Shared;
 use chinwag_api::{Failure, HandOver, Kind, LeaveReply};
 use chinwag_base::{OverlayName, Role};
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
+use chinwag_os::clock;
 use std::time::Duration;
 
 const FORCE: &str = "to leave without a hand-over: chinwag leave --force";

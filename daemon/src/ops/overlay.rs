@@ -2,7 +2,6 @@
 
 use super::grants::check_end;
 use super::read::{overlay, seen};
-use crate::clock;
 use crate::engine::driver::{Ending, Stopped};
 use crate::events::observe::Observer;
 use crate::handle::{OwnStore, Shared};
@@ -24,6 +23,7 @@ use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Keypair, NodeId, Role};
 use chinwag_node::Node;
+use chinwag_os::clock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -1,7 +1,6 @@
 //! Looking: version, status, cells, keys.
 
 use super::members::{OFFLINE, silence};
-use crate::clock;
 use crate::doctor::span;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::{Observer, cell_kind, dot_text};
@@ -28,6 +27,7 @@ use chinwag_crdt::{Dot, Lease, Read};
 use chinwag_gossip::PeerView;
 use chinwag_membership::State as Standing;
 use chinwag_node::{Input, Node, Reply as Answer};
+use chinwag_os::clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::yield_now;

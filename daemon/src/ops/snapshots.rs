@@ -10,7 +10,6 @@
 //! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
 //! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
 
-use crate::clock;
 use crate::events::observe::Row;
 use crate::handle::Shared;
 use crate::http;
@@ -20,6 +19,7 @@ use chinwag_api::export::{Damage, Encoder, Verifier};
 use chinwag_api::{Failure, Kind, SnapshotTaken};
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_base::{Moment, WallTime};
+use chinwag_os::clock;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;

@@ -2,7 +2,6 @@
 
 use super::members::state;
 use super::read::{in_command, nearest, parse_field, some_keys, token};
-use crate::clock;
 use crate::engine::{Engine, Unanswered};
 use crate::events::observe::{Observer, cell_kind};
 use crate::http::{Daemon, Refused, Reply, Text, offload};
@@ -17,6 +16,7 @@ use chinwag_base::{Key, Moment, NodeId, Value};
 use chinwag_crdt::{Found, Op, OpError, Outcome, Term};
 use chinwag_gossip::{WriteError, Written};
 use chinwag_node::{Node, Reply as Answer};
+use chinwag_os::clock;
 use std::time::Duration;
 
 /// A larger body, such as a few hundred small operations, is parsed on another thread.

@@ -9,7 +9,6 @@ pub(crate) mod reaper;
 pub(crate) mod reload;
 pub(crate) mod service;
 
-use crate::clock;
 use crate::config::{Config, DaemonArgs, JoinBy, Logging};
 use crate::engine::admit::stored_exclusion;
 use crate::engine::driver::Ending;
@@ -27,6 +26,7 @@ use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, NodeId, OverlayName, RootCode};
+use chinwag_os::clock;
 use clap::{Arg, Args as _, CommandFactory, Parser};
 use std::fs::{File, OpenOptions};
 use std::io::{IsTerminal, Read, Seek, SeekFrom, Write};

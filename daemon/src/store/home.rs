@@ -28,11 +28,11 @@
 //! `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged parts are ignored, and the daemon does
 //! without them.
 
-use crate::lock;
 use crate::store::state::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::codec;
 use chinwag_base::{Grant, Keypair, Name, NodeId, OverlayId, OverlayName, Role, RootCode};
+use chinwag_os::lock;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};

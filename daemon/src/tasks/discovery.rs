@@ -22,17 +22,17 @@
 //! libp2p's own mDNS behaviour is not used: it answers and finds every libp2p program under one fixed name, remembers
 //! an unbounded number of peers, and speaks either IPv4 or IPv6, the latter on one interface.
 
-use crate::clock;
 use crate::engine::Engine;
 use crate::events::observe::Row;
 use crate::handle::Shared;
-use crate::lock;
 use crate::net::mdns::hits::{Hits, Standing};
 use crate::net::mdns::link::Link;
 use crate::net::mdns::packet::{Announcement, Message, Service};
 use chinwag_api::event::Level;
 use chinwag_base::limits::{LAN_PACKET_BYTES_MAX, LAN_PACKETS_PER_SECOND_MAX};
 use chinwag_base::{Address, Moment, NodeId};
+use chinwag_os::clock;
+use chinwag_os::lock;
 use rand::RngExt as _;
 use std::future::poll_fn;
 use std::io;

@@ -6,14 +6,13 @@
 //! cannot be written. `/healthz`, `/readyz`, `chinwag status`, `chinwag doctor`, the service manager and the metric
 //! `chinwag_healthy` all read the same list.
 
-use crate::clock;
 use crate::doctor::{clocks, span};
 use crate::events::observe::Row;
 use crate::handle::Shared;
-use crate::lock;
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, Problem};
 use chinwag_base::limits::{DISK_LOOK_STUCK_MS, FREE_BYTES_MIN};
+use chinwag_os::{Progress, clock, lock};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -71,63 +70,6 @@ impl Trouble {
 impl From<Trouble> for Problem {
     fn from(trouble: Trouble) -> Self {
         Problem { kind: trouble.kind.into(), message: trouble.message }
-    }
-}
-
-/// The present step of a task or thread. Clones share it.
-#[derive(Debug, Clone)]
-pub(crate) struct Progress(Arc<Mutex<Step>>);
-
-#[derive(Debug, Clone, Copy)]
-enum Step {
-    /// Nothing to do, since then.
-    Idle(Instant),
-    /// Busy since then, with a step that should end within this time.
-    Busy(Instant, Duration),
-}
-
-impl Default for Progress {
-    fn default() -> Self {
-        Progress(Arc::new(Mutex::new(Step::Idle(Instant::now()))))
-    }
-}
-
-impl Progress {
-    /// The next step begins. It should end within `within_ms`.
-    pub(crate) fn begin(&self, within_ms: u64) {
-        self.set(Step::Busy(Instant::now(), Duration::from_millis(within_ms)));
-    }
-
-    /// The last step has ended, and no other follows.
-    pub(crate) fn end(&self) {
-        self.set(Step::Idle(Instant::now()));
-    }
-
-    /// How long the present step has lasted, if that exceeds its bound. Time during which the machine slept does not count.
-    pub(crate) fn stuck(&self) -> Option<Duration> {
-        self.stuck_at(Instant::now())
-    }
-
-    /// For how long there has been nothing to do.
-    pub(crate) fn idle(&self) -> Option<Duration> {
-        match *lock(&self.0) {
-            Step::Idle(since) => Some(since.elapsed()),
-            Step::Busy(..) => None,
-        }
-    }
-
-    /// The same at another time.
-    pub(crate) fn stuck_at(&self, now: Instant) -> Option<Duration> {
-        match *lock(&self.0) {
-            Step::Idle(_) => None,
-            Step::Busy(since, within) => {
-                Some(now.saturating_duration_since(since)).filter(|lasted| *lasted > within)
-            }
-        }
-    }
-
-    fn set(&self, step: Step) {
-        *lock(&self.0) = step;
     }
 }
 
@@ -294,21 +236,6 @@ fn no_space(free: u64) -> Option<Trouble> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_step_that_exceeds_its_bound_is_stuck_until_it_ends() {
-        let progress = Progress::default();
-        let in_s = |s| progress.stuck_at(Instant::now() + Duration::from_secs(s));
-        assert_eq!(in_s(3_600), None, "to have nothing to do is no problem");
-        progress.begin(10_000);
-        assert_eq!(in_s(9), None);
-        assert!(in_s(11).is_some_and(|lasted| lasted.as_secs() >= 11 - 1));
-        progress.begin(600_000);
-        assert_eq!(in_s(500), None, "each step has its own bound");
-        progress.end();
-        assert_eq!(in_s(3_600), None);
-        assert!(progress.idle().is_some());
-    }
 
     #[test]
     fn each_kind_has_one_problem_until_it_is_cleared() {

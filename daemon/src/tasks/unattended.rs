@@ -4,7 +4,6 @@
 //! (`--join @FILE`) and keep reading it, because an invite has the present addresses of its maker: when all members have
 //! other addresses after a restart, the file is the only place where they find each other.
 
-use crate::clock;
 use crate::config::{Config, JoinBy, parse_invite};
 use crate::engine::Engine;
 use crate::events::EventLog;
@@ -20,6 +19,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
 use chinwag_base::{Invite, NodeId, OverlayName};
+use chinwag_os::clock;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -11,13 +11,13 @@ use super::origin::Origin;
 use super::refusals::Reason;
 use super::shelf::{Shelf, blob_on, check};
 use super::store::Blobs;
-use crate::{clock, lock};
 use chinwag_base::limits::{
     DOOR_BYTES_MAX, DOOR_IP_BYTES_MAX, DOOR_IP_RECORDS_MAX, DOOR_PEER_BYTES_MAX, DOOR_PEER_RECORDS_MAX,
     DOOR_RECORDS_MAX, RECORD_LIFE_MS_MAX, RECORD_OVERHEAD_BYTES,
 };
 use chinwag_base::{NodeId, WallTime};
 use chinwag_dht::BlobHash;
+use chinwag_os::{clock, lock};
 use libp2p::PeerId;
 use libp2p::kad::Record;
 use std::collections::{BTreeMap, BTreeSet};

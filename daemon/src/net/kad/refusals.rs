@@ -1,8 +1,8 @@
 //! What was refused, counted by its reason and told to people.
 
 use crate::events::observe::Row;
-use crate::lock;
 use chinwag_api::event::Level;
+use chinwag_os::lock;
 use libp2p::PeerId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

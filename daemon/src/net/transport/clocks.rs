@@ -7,9 +7,9 @@
 //!
 //! There are no later readings: one per connection is enough to find a clock that is wrong.
 
-use crate::lock;
 use chinwag_base::limits::CONNECTIONS_MAX;
 use chinwag_base::{Moment, NodeId, WallTime};
+use chinwag_os::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 
 use super::leg::{Leg, LegKind};
 use super::{DisconnectReason, SendError};
-use crate::lock;
 use chinwag_base::{Lane, NodeId};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
+use chinwag_os::lock;
 use futures::task::AtomicWaker;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};

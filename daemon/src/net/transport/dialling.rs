@@ -8,9 +8,9 @@
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::door::DoorError;
 use super::{DIAL_STAGGER_MS, DialFailure};
-use crate::lock;
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network, Transport};
+use chinwag_os::lock;
 use libp2p::core::transport::TransportError;
 use libp2p::swarm::DialError;
 use libp2p::{Multiaddr, PeerId};

@@ -17,13 +17,13 @@ use super::{CONNECTIONS_INBOUND_MAX, QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_W
 use super::{
     DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS,
 };
-use crate::{clock, lock};
 use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{
     ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX,
     CONNECTIONS_MAX, MEMBERS_MAX,
 };
 use chinwag_base::{Keypair, NodeId};
+use chinwag_os::{clock, lock};
 use futures::future::BoxFuture;
 use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::core::muxing::StreamMuxerBox;

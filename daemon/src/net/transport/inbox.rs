@@ -6,11 +6,11 @@
 
 use super::Happening;
 use super::connection::Peer;
-use crate::lock;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
 use chinwag_crdt::Verifier;
 use chinwag_node::wire;
+use chinwag_os::lock;
 use futures::FutureExt;
 use futures::task::AtomicWaker;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -50,14 +50,14 @@ pub(crate) use door::{bare_within, libp2p_keypair};
 pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
-use crate::lock;
 use crate::net::kad::Records;
-use crate::tasks::health::Progress;
 use admission::{Admission, RefusalReason};
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_membership::Route;
+use chinwag_os::Progress;
+use chinwag_os::lock;
 use connection::Peer;
 use door::Shared;
 use std::collections::{BTreeMap, BTreeSet};

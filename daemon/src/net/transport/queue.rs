@@ -5,8 +5,8 @@
 //! out.
 
 use super::ADMISSION_MS_SURE;
-use crate::lock;
 use chinwag_base::limits::ADMISSIONS_MAX;
+use chinwag_os::lock;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;

@@ -15,9 +15,9 @@
 use super::Routes;
 use super::address::{peer_of, relay_of, through, to_node};
 use super::leg::{Leg, LegKind};
-use crate::lock;
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
+use chinwag_os::lock;
 use futures::future::{BoxFuture, Ready, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
 use libp2p::core::transport::{DialOpts, ListenerId, TransportError, TransportEvent};

@@ -3,13 +3,13 @@
 use super::shared::Shared;
 use super::tests::{Running, blob_of};
 use super::*;
-use crate::clock;
 use crate::engine::shelf::OverlayShelf;
 use crate::net::kad::Shelf;
 use crate::store::state::faulty::Faults;
 use chinwag_base::NodeId;
 use chinwag_base::limits::SHELF_READS_PER_SECOND_MAX;
 use chinwag_dht::{BatchId, BlobHash, Change, Record, RecordKey};
+use chinwag_os::clock;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 use tokio::sync::mpsc;

@@ -1,11 +1,11 @@
 //! Kademlia among members: who holds a blob is found by asking, and only members that are connected are asked.
 
 use super::harness::{Book, Node, TCP, config, connect, grant_for, key};
-use crate::clock;
 use crate::net::kad::Shelf;
 use crate::net::kad::tests::MemoryShelf;
 use crate::net::transport::{Happening, start};
 use chinwag_dht::{BlobHash, Record, RecordKey, ValidRecord};
+use chinwag_os::clock;
 use std::sync::Arc;
 
 async fn node(seed: u8, shelf: Arc<dyn Shelf>) -> Node {

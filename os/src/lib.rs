@@ -1,0 +1,16 @@
+//! Everything that depends on the operating system, behind an interface without platform types.
+//!
+//! Each module covers one concern. Its `mod.rs` has the interface and the portable code, and its `unix.rs`, imported as
+//! `imp`, has the system calls. A port adds a file beside each `unix.rs`. Only Unix is implemented.
+
+pub mod clock;
+mod progress;
+
+pub use progress::Progress;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks `mutex` and ignores poisoning. Use it only for data that is valid between any two statements.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
