@@ -4,10 +4,11 @@
 //! included). Each check also runs on `fixtures/`: the first line of each file there names the expected finding, and a
 //! rule without a fixture is an error too.
 
-mod arrows;
+mod conventions;
+mod cores;
+mod dependencies;
 mod purity;
-mod rooms;
-mod tidiness;
+mod scan;
 mod tracked;
 mod tree;
 

@@ -1,11 +1,9 @@
 //! Names forbidden in pure crates: sockets, files, threads, clocks, entropy, hash tables with a random order, and the
 //! terminal. Two runs of one seed must have equal trace hashes.
 
-pub(crate) mod scan;
-
-use crate::arrows::PURE;
+use crate::dependencies::PURE;
+use crate::scan::{Aliases, Source};
 use crate::{fixtures, root, shown, tree};
-use scan::{Aliases, Source};
 
 /// What a rule looks for.
 #[derive(Debug, Clone, Copy)]

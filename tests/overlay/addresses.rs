@@ -1,6 +1,6 @@
 //! Both transports and both address families.
 
-use crate::harness::{Ground, PATIENCE, agree, register, set};
+use crate::support::{Ground, PATIENCE, agree, register, set};
 use chinwag_base::Address;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Joining an overlay, and the errors for refused invites.
 
-use crate::harness::{Ground, agree, eventually, register, set, so};
+use crate::support::{Ground, agree, eventually, register, set, so};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{InviteRequest, JoinRequest, Kind};
 use chinwag_base::invite::OverlayHint;

@@ -1,6 +1,6 @@
 //! A daemon without an overlay.
 
-use crate::harness::{Ground, add, agree, eventually, incr, register, set, so};
+use crate::support::{Ground, add, agree, eventually, incr, register, set, so};
 use chinwag_api::{JoinRequest, Kind};
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Situations that only root can make: a container's first process, and `sudo`.
 
-use crate::harness::{Ground, eventually, so};
-use crate::settings::{is_strict, skip};
+use crate::support::settings::{is_strict, skip};
+use crate::support::{Ground, eventually, so};
 use chinwag_api::runtime::Runtime;
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown};

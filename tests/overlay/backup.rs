@@ -1,7 +1,7 @@
 //! The way back from a backup: `export` and `import`, snapshots and `restore`.
 
 use crate::faults::luck::Luck;
-use crate::harness::{Daemon, Ground, add, del, eventually, incr, register, rm, set, so};
+use crate::support::{Daemon, Ground, add, del, eventually, incr, register, rm, set, so};
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -40,7 +40,7 @@ async fn state(daemon: &Daemon) -> Vec<Cell> {
 }
 
 /// Exports the keys of `from` and imports them into `to`.
-async fn copy(ground: &Ground, from: &str, to: &str, flags: &str) -> crate::harness::Told {
+async fn copy(ground: &Ground, from: &str, to: &str, flags: &str) -> crate::support::Told {
     let exported = ground.type_in(&format!("-n {from} export")).await.exits(0);
     std::fs::write(ground.path().join("keys"), exported.out).unwrap();
     ground.type_in(&format!("-n {to} import keys {flags}")).await

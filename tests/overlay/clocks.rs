@@ -1,8 +1,8 @@
 //! Daemons whose wall clock is wrong, and is set right later.
 
 use crate::doctor::libfaketime;
-use crate::harness::{Daemon, Ground, agree, eventually, register, set, so};
 use crate::store::copy;
+use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
 
 /// Starts a daemon whose wall clock is off by `offset`, such as `+365d`. `None` without libfaketime.
 async fn start_with_clock(ground: &Ground, name: &str, offset: &str) -> Option<Daemon> {

@@ -1,6 +1,6 @@
 //! Failed starts, whose errors tell the operator what to do.
 
-use crate::harness::Ground;
+use crate::support::Ground;
 
 #[tokio::test]
 async fn a_taken_port_names_its_holder() {

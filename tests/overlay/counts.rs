@@ -1,7 +1,7 @@
 //! Members that are off still count: in waits, `status`, `top`, `trace`, the page's data and the metrics.
 
-use crate::harness::{Daemon, Ground, agree, eventually, set, so};
 use crate::requests::{ask, get, post};
+use crate::support::{Daemon, Ground, agree, eventually, set, so};
 use chinwag_api::MemberState;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! Records on real daemons: written through one, read through another, with members killed in between.
 
-use crate::harness::{Daemon, Ground, agree, eventually, register, so};
-use crate::settings::is_long;
+use crate::support::settings::is_long;
+use crate::support::{Daemon, Ground, agree, eventually, register, so};
 use chinwag_api::client::file;
 use chinwag_api::{
     BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtRow,

@@ -1,7 +1,7 @@
 //! `chinwag doctor`: no findings on a healthy daemon, and the right ones for each problem.
 
 use crate::full_disk::Disk;
-use crate::harness::{Ground, Told, eventually, so};
+use crate::support::{Ground, Told, eventually, so};
 use chinwag_api::{Doctor, Finding, Verdict};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;

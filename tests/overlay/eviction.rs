@@ -1,6 +1,6 @@
 //! Putting members out: a stolen machine, and the machine of the only admin.
 
-use crate::harness::{Ground, agree, del, eventually, register, set, so};
+use crate::support::{Ground, agree, del, eventually, register, set, so};
 use chinwag_api::{EvictRequest, JoinRequest, Kind};
 use chinwag_daemon::config::{JoinBy, parse_invite};
 use chinwag_daemon::{Config, Op, Wait};

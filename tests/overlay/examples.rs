@@ -1,7 +1,7 @@
 //! The examples work and print what the book shows.
 
-use crate::harness::Ground;
-use crate::settings::{is_ci, skip};
+use crate::support::Ground;
+use crate::support::settings::{is_ci, skip};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Members that die, and members that only pause.
 
-use crate::harness::{Ground, add, agree, eventually, incr, register, set, so};
-use crate::history::{Answer, History};
+use crate::support::history::{Answer, History};
+use crate::support::{Ground, add, agree, eventually, incr, register, set, so};
 use chinwag_api::client::{Events, Heard};
 use chinwag_api::{Content, Count, MemberState, WriteRequest};
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ async fn accused_until_down(events: &mut Events, name: &str) -> Vec<(String, Str
             }
         }
     };
-    let heard = tokio::time::timeout(crate::harness::PATIENCE, heard).await;
+    let heard = tokio::time::timeout(crate::support::PATIENCE, heard).await;
     assert!(heard.is_ok(), "nobody told that {name} is down: {told:?}");
     told
 }

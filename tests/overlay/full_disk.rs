@@ -1,6 +1,6 @@
 //! A disk that is full for a while.
 
-use crate::harness::{Ground, agree, eventually, register, set, so};
+use crate::support::{Ground, agree, eventually, register, set, so};
 use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! Strangers at the open ports.
 
-use crate::harness::{Daemon, Ground, PATIENCE, agree, eventually, register, set, so};
+use crate::support::{Daemon, Ground, PATIENCE, agree, eventually, register, set, so};
 use chinwag_base::address::Transport;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};

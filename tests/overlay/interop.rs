@@ -3,8 +3,8 @@
 //! They install packages from npm and PyPI, which takes minutes: they run with `CI=true` only, and are reported as
 //! SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
 
-use crate::harness::{Daemon, Ground, agree, eventually, so};
-use crate::settings::{is_ci, skip};
+use crate::support::settings::{is_ci, skip};
+use crate::support::{Daemon, Ground, agree, eventually, so};
 use chinwag_api::OpenDoor;
 use std::path::Path;
 use tokio::process::Command;

@@ -1,7 +1,7 @@
 //! What people see of addresses, and of a machine whose network is gone. Needs root; says that it is skipped otherwise.
 
-use crate::harness::{Ground, agree, eventually, so};
 use crate::lan::Lan;
+use crate::support::{Ground, agree, eventually, so};
 use chinwag_api::Verdict;
 
 #[tokio::test]

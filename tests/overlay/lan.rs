@@ -1,9 +1,9 @@
 //! Members that find each other on the local network by multicast alone: each has a network namespace, all of them one
 //! switch. Needs root; says that it is skipped otherwise.
 
-use crate::harness::{Daemon, Ground, agree, eventually, register, set, so};
-use crate::namespace::Namespace;
-use crate::settings;
+use crate::support::namespace::Namespace;
+use crate::support::settings;
+use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
 use chinwag_api::Verdict;
 use std::time::{Duration, Instant};
 

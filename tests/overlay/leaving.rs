@@ -1,6 +1,6 @@
 //! Daemons that are asked to end, and daemons in the background.
 
-use crate::harness::{Daemon, Ground, agree, eventually, set, so};
+use crate::support::{Daemon, Ground, agree, eventually, set, so};
 use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 

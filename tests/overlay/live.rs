@@ -1,6 +1,6 @@
 //! What a live view reads: the history of the members, the latest writes, and a lab that is cut in two.
 
-use crate::harness::{Daemon, Ground, agree, eventually, incr, set, so};
+use crate::support::{Daemon, Ground, agree, eventually, incr, set, so};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};
 use chinwag_base::{Mark, MarkKind};
 
@@ -103,7 +103,7 @@ async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
     // The file is written a moment after a minute is over.
     let file = daemon.data.join("history");
     let first = std::fs::read(&file).unwrap();
-    crate::harness::eventually_within(
+    crate::support::eventually_within(
         std::time::Duration::from_secs(90),
         "a minute is written",
         async || so(std::fs::read(&file).unwrap() != first, || "not yet".into()),

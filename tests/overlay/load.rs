@@ -1,9 +1,9 @@
 //! Writes of all types on three daemons at once, while one is killed and one is paused.
 
-use crate::harness::{Ground, PATIENCE, agree};
-use crate::history::{Answer, History};
-use crate::settings::is_long;
-use crate::writer::{Writer, state};
+use crate::support::history::{Answer, History};
+use crate::support::settings::is_long;
+use crate::support::writer::{Writer, state};
+use crate::support::{Ground, PATIENCE, agree};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! `chinwag logs` and `chinwag wait`.
 
-use crate::harness::{Ground, PATIENCE, eventually, set, so};
+use crate::support::{Ground, PATIENCE, eventually, set, so};
 use chinwag_api::NodeEvent;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

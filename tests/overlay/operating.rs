@@ -2,8 +2,8 @@
 //! forgetting a lost machine.
 //!
 
-use crate::harness::{Ground, agree, eventually, set, so};
-use crate::transcript::plays;
+use crate::support::transcript::plays;
+use crate::support::{Ground, agree, eventually, set, so};
 use chinwag_api::{MemberState, TracePath};
 
 #[tokio::test]
@@ -211,7 +211,7 @@ async fn a_file_that_has_grown_gives_its_room_back() {
     agree(&[&alpha, &beta]).await;
     alpha.client.compact().await.unwrap();
     for n in 0..100 {
-        alpha.write(vec![crate::harness::del(format!("k{n}"))]).await.unwrap();
+        alpha.write(vec![crate::support::del(format!("k{n}"))]).await.unwrap();
     }
     // Once it is known that beta has it all, nothing of that is needed any more.
     let compacted = eventually("room is given back", async || {
@@ -302,7 +302,7 @@ async fn a_machine_that_will_not_return_is_evicted_by_name() {
         })
         .await;
     }
-    assert_eq!(beta.get("by").await, Ok(crate::harness::register("gamma")), "its writes stay");
+    assert_eq!(beta.get("by").await, Ok(crate::support::register("gamma")), "its writes stay");
 }
 
 /// For scripts: one frame of the live view, and whether all members agree.

@@ -1,6 +1,6 @@
 //! A node is a member until a signed removal: `leave`, `evict`, and the file that keeps both.
 
-use crate::harness::{Daemon, Ground, agree, eventually, register, set, so};
+use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
 use chinwag_api::{MemberState, Removal};
 
 async fn is_removed(name: &str, removal: Removal, at: &Daemon) {

@@ -1,6 +1,6 @@
 //! Impossible commands, and requests that our clients never send.
 
-use crate::harness::{Ground, PATIENCE, add, eventually, incr, set, so};
+use crate::support::{Ground, PATIENCE, add, eventually, incr, set, so};
 use chinwag_api::event::Position;
 use chinwag_api::{CellsQuery, Change, Content, Count, Watched, What};
 use chinwag_base::limits::LOOK_VALUES_MAX;

@@ -1,6 +1,6 @@
 //! Daemons started by other programs: service managers, and containers that start together. Also shell completion.
 
-use crate::harness::{Ground, PATIENCE, eventually, so};
+use crate::support::{Ground, PATIENCE, eventually, so};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Status, WriteRequest};
 use rustix::process::{Pid, Signal, kill_process};
@@ -306,7 +306,7 @@ async fn tab_completes_what_the_daemon_knows() {
     assert_eq!(tab(&ground, &["chinwag", "get", "gr"]).await, [""; 0], "silent where no daemon runs");
     let alpha = ground.start("alpha").await;
     let keys = ["greeting", "group", "visits", "x;reboot"];
-    alpha.write(keys.map(|key| crate::harness::set(key, "v")).to_vec()).await.unwrap();
+    alpha.write(keys.map(|key| crate::support::set(key, "v")).to_vec()).await.unwrap();
 
     // Completion has a time limit, which a busy machine may exceed; then the shell would ask again.
     let offers = async |words: &[&str], expected: &[&str]| {
@@ -324,7 +324,7 @@ async fn tab_completes_what_the_daemon_knows() {
 
     // With two daemons, the one named in the command line is used.
     let beta = ground.start("beta").await;
-    beta.write(vec![crate::harness::set("green", "v")]).await.unwrap();
+    beta.write(vec![crate::support::set("green", "v")]).await.unwrap();
     offers(&["chinwag", "-n", ""], &["alpha", "beta"]).await;
     offers(&["chinwag", "-n", "beta", "get", "gre"], &["green"]).await;
     offers(&["chinwag", "get", "gre"], &[]).await;
@@ -335,7 +335,7 @@ async fn tab_completes_what_the_daemon_knows() {
 async fn bash_completes_with_the_script() {
     let ground = Ground::new();
     let alpha = ground.start("alpha").await;
-    alpha.write(vec![crate::harness::set("greeting", "v")]).await.unwrap();
+    alpha.write(vec![crate::support::set("greeting", "v")]).await.unwrap();
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(chinwag get gr) COMP_CWORD=2 COMP_TYPE=9
         _clap_complete_chinwag chinwag gr get 2>/dev/null

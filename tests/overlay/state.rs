@@ -1,7 +1,7 @@
 //! The replicated state as a client sees it: writes that belong together, conditions, tokens, export and import.
 
-use crate::harness::{Ground, add, agree, del, incr, register, rm, set};
-use crate::transcript::plays;
+use crate::support::transcript::plays;
+use crate::support::{Ground, add, agree, del, incr, register, rm, set};
 use chinwag_api::client::Watch;
 use chinwag_api::{
     CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, Watched, What, WriteOp,
@@ -663,7 +663,7 @@ async fn a_watch_ends_when_its_reader_does() {
     let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.next_line().await.unwrap().unwrap().contains("chinwag.ready/1"));
     drop(lines);
-    let ended = tokio::time::timeout(crate::harness::PATIENCE, watch.wait()).await;
+    let ended = tokio::time::timeout(crate::support::PATIENCE, watch.wait()).await;
     assert!(ended.expect("the watch ends").unwrap().success());
 }
 
@@ -676,7 +676,7 @@ async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), Watched::Ready(_)));
     let mut next =
-        async || match tokio::time::timeout(crate::harness::PATIENCE, watch.next()).await.unwrap().unwrap() {
+        async || match tokio::time::timeout(crate::support::PATIENCE, watch.next()).await.unwrap().unwrap() {
             Watched::Change(change) => change.what,
             other => panic!("{other:?}"),
         };

@@ -1,6 +1,6 @@
 //! Damaged stores.
 
-use crate::harness::{Ground, Told, add, agree, eventually, incr, register, rm, set};
+use crate::support::{Ground, Told, add, agree, eventually, incr, register, rm, set};
 use chinwag_api::{Content, Count};
 use std::path::Path;
 

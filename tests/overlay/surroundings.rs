@@ -1,7 +1,7 @@
 //! A daemon outlives the shell that started it: its open files, directory, environment, session and program.
 
-use crate::harness::{Ground, eventually, so};
-use crate::settings::{is_strict, skip};
+use crate::support::settings::{is_strict, skip};
+use crate::support::{Ground, eventually, so};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs;

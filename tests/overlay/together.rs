@@ -1,6 +1,6 @@
 //! Three daemons that agree.
 
-use crate::harness::{Ground, PATIENCE, add, agree, del, eventually, incr, register, rm, set, so};
+use crate::support::{Ground, PATIENCE, add, agree, del, eventually, incr, register, rm, set, so};
 use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
 use std::time::Instant;
 

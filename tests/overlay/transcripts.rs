@@ -1,7 +1,7 @@
 //! What a person sees, command by command.
 
-use crate::harness::{Ground, agree, set};
-use crate::transcript::plays;
+use crate::support::transcript::plays;
+use crate::support::{Ground, agree, set};
 
 #[tokio::test]
 async fn a_lone_daemon_in_text() {

@@ -1,8 +1,8 @@
 //! Chromium without a window, driven through its debugging pipe: JSON messages that end with a zero byte, which it reads
 //! from file descriptor 3 and writes to 4.
 
-use crate::harness::{PATIENCE, eventually_within, so};
-use crate::settings;
+use crate::support::settings;
+use crate::support::{PATIENCE, eventually_within, so};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 
 mod driver;
 
-use crate::harness::{Daemon, Ground, PATIENCE, set};
+use crate::support::{Daemon, Ground, PATIENCE, set};
 use chinwag_api::paths;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};

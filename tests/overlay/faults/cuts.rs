@@ -3,9 +3,9 @@
 use super::net::{ALL, MACHINES, NAMES, Net};
 use super::phase::{Load, agree_on, declared_dead};
 use super::witness::Witness;
-use crate::harness::{Daemon, Ground, PATIENCE, eventually, eventually_within, register, set, so};
-use crate::history::{Answer, History};
-use crate::settings::is_long;
+use crate::support::history::{Answer, History};
+use crate::support::settings::is_long;
+use crate::support::{Daemon, Ground, PATIENCE, eventually, eventually_within, register, set, so};
 use chinwag_api::{CellQuery, Kind, MemberState, ReachAnswer};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};

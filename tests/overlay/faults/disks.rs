@@ -2,8 +2,8 @@
 
 use super::luck::Luck;
 use crate::full_disk::Disk;
-use crate::harness::{Daemon, Ground, add, agree, eventually, incr, register, set};
-use crate::settings::is_long;
+use crate::support::settings::is_long;
+use crate::support::{Daemon, Ground, add, agree, eventually, incr, register, set};
 use chinwag_api::{Bytes, Content, Count, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
 

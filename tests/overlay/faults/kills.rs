@@ -7,10 +7,10 @@
 use super::luck::Luck;
 use super::phase::{Life, Load, history_of};
 use super::witness::Witness;
-use crate::harness::{Daemon, Ground, PATIENCE, agree};
-use crate::history::Answer;
-use crate::settings::is_long;
-use crate::writer::{Writer, state, state_under};
+use crate::support::history::Answer;
+use crate::support::settings::is_long;
+use crate::support::writer::{Writer, state, state_under};
+use crate::support::{Daemon, Ground, PATIENCE, agree};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@
 //! values and generations. Rows that no checker needs are skipped. The last rows of a killed
 //! process may be missing.
 
-use crate::harness::Row;
+use crate::support::Row;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
 use chinwag_crdt::{Kind, What};
 use chinwag_membership::State;

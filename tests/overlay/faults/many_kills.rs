@@ -3,10 +3,10 @@
 
 use super::luck::Luck;
 use super::phase::{Life, Load, history_of};
-use crate::harness::Ground;
-use crate::history::Answer;
-use crate::settings::is_long;
-use crate::writer::{Writer, state};
+use crate::support::Ground;
+use crate::support::history::Answer;
+use crate::support::settings::is_long;
+use crate::support::writer::{Writer, state};
 use std::sync::Arc;
 
 const WRITERS: usize = 4;

@@ -6,9 +6,9 @@
 
 use super::router::{Link, MTU, Router, Seen};
 use super::witness::Witness;
-use crate::harness::{Daemon, Ground, agree};
-use crate::namespace::Namespace;
-use crate::settings::{is_strict, skip};
+use crate::support::namespace::Namespace;
+use crate::support::settings::{is_strict, skip};
+use crate::support::{Daemon, Ground, agree};
 use chinwag_sim::observation::Host;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -132,7 +132,7 @@ pub(crate) fn plug_in(machine: &Namespace, address: Ipv4Addr) -> Result<SyncDevi
     let device = DeviceBuilder::new().name(&name).enable(false).build_sync();
     let device = device.map_err(|error| format!("{TUN}: {error}"))?;
     device.set_nonblocking(true).map_err(|error| error.to_string())?;
-    crate::namespace::ip(&["link", "set", &name, "netns", machine.name(), "name", "wan"])?;
+    crate::support::namespace::ip(&["link", "set", &name, "netns", machine.name(), "name", "wan"])?;
     machine.ip(&["addr", "add", &format!("{address}/24"), "dev", "wan"])?;
     machine.ip(&["link", "set", "wan", "mtu", &MTU.to_string(), "up"])?;
     Ok(device)

@@ -2,7 +2,7 @@
 
 use super::net::Net;
 use super::witness::Witness;
-use crate::harness::{Daemon, Ground, PATIENCE, agree, eventually_within, set};
+use crate::support::{Daemon, Ground, PATIENCE, agree, eventually_within, set};
 use regex_lite::Regex;
 use std::time::Instant;
 

@@ -3,9 +3,9 @@
 use super::luck::Luck;
 use super::phase::{Load, agree_on, declared_dead};
 use super::witness::Witness;
-use crate::harness::{Ground, PATIENCE};
-use crate::history::Answer;
-use crate::settings::is_long;
+use crate::support::history::Answer;
+use crate::support::settings::is_long;
+use crate::support::{Ground, PATIENCE};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};
 

@@ -2,9 +2,9 @@
 
 use super::luck::Luck;
 use super::witness::Witness;
-use crate::harness::{Daemon, agree, eventually, so};
-use crate::history::History;
-use crate::writer::{Writer, state};
+use crate::support::history::History;
+use crate::support::writer::{Writer, state};
+use crate::support::{Daemon, agree, eventually, so};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -3,8 +3,8 @@
 //!
 //! Only the log may grow, up to its limit, which is low here. Once it is full, nothing may grow any more.
 
-use crate::harness::{Daemon, Ground, agree, del, set};
-use crate::settings::is_long;
+use crate::support::settings::is_long;
+use crate::support::{Daemon, Ground, agree, del, set};
 use chinwag_api::{Client, WriteRequest};
 use std::time::{Duration, Instant};
 

@@ -2,9 +2,9 @@
 
 use super::phase::{Load, agree_on};
 use super::witness::Witness;
-use crate::harness::{Ground, PATIENCE, eventually, so};
-use crate::history::Answer;
 use crate::hostile::{noise, port, resident_kib};
+use crate::support::history::Answer;
+use crate::support::{Ground, PATIENCE, eventually, so};
 use chinwag_base::address::Transport;
 use chinwag_sim::observation::Host;
 use std::io::Write as _;

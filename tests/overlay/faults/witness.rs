@@ -2,7 +2,7 @@
 //! cuts, and the final state. The daemons' logs provide the rest (`log.rs`).
 
 use super::log::{self, Seen};
-use crate::harness::{Daemon, PATIENCE, agree};
+use crate::support::{Daemon, PATIENCE, agree};
 use chinwag_api::{Bytes, CellQuery, Client, Content, Kind as FailureKind, MemberState, WriteOp};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
 use chinwag_crdt::{Dot, Hlc, Op, Read, Sibling};

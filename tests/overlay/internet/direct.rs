@@ -3,7 +3,7 @@
 use super::testbed::Internet;
 use super::testbed::Site::{Easy, Hotel, Server};
 use super::{DIRECT, all_agree, connected, figure, reach_says, under_load};
-use crate::harness::{eventually, so};
+use crate::support::{eventually, so};
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! A router's service for port mappings, which sets real nftables rules. Debian's miniupnpd refuses documentation addresses.
 
-use crate::namespace::Namespace;
+use crate::support::namespace::Namespace;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};

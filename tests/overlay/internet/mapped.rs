@@ -4,7 +4,7 @@ use super::gateway::Gateway;
 use super::testbed::Internet;
 use super::testbed::Site::{Easy, Hard, Hotel, Server};
 use super::{DIRECT, connected, figure, reach_says, under_load};
-use crate::harness::{eventually, so};
+use crate::support::{eventually, so};
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use super::testbed::Internet;
 use super::testbed::Site::{Easy, Server};
 use super::{DIRECT, connected, figure, under_load, via};
-use crate::harness::eventually_within;
+use crate::support::eventually_within;
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -14,7 +14,7 @@ mod meeting;
 mod relayed;
 mod testbed;
 
-use crate::harness::{agree, eventually, incr, so};
+use crate::support::{agree, eventually, incr, so};
 use chinwag_api::Via;
 use std::cell::Cell;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::testbed::Site::{Easy, Hard, Hotel, Server};
 use super::testbed::{Host, Internet};
 use super::{DIRECT, all_agree, connected, figure, reach_says, under_load, via};
 use crate::dht::noise;
-use crate::harness::{eventually_within, so};
+use crate::support::{eventually_within, so};
 use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, MemberState};
 use std::time::{Duration, Instant};

@@ -5,9 +5,9 @@
 
 use crate::faults::net::plug_in;
 use crate::faults::router::Router;
-use crate::harness::{Daemon, Ground, Told};
-use crate::namespace::Namespace;
-use crate::settings::{is_strict, skip};
+use crate::support::namespace::Namespace;
+use crate::support::settings::{is_strict, skip};
+use crate::support::{Daemon, Ground, Told};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
-use crate::harness::{Ground, PATIENCE, eventually, so};
+use crate::support::{Ground, PATIENCE, eventually, so};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,

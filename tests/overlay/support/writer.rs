@@ -1,8 +1,8 @@
 //! A client that writes and records the answers, and functions to read a daemon's state for comparison.
 
 use crate::faults::witness::Witness;
-use crate::harness::{Daemon, PATIENCE, add, del, incr, rm, set};
-use crate::history::{Answer, History, Touch};
+use crate::support::history::{Answer, History, Touch};
+use crate::support::{Daemon, PATIENCE, add, del, incr, rm, set};
 use chinwag_api::{Client, Content, Failure, KeysQuery, Kind, WriteOp, WriteRequest};
 use chinwag_sim::observation::Host;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Crate dependencies form a directed graph; membership, gossip and dht never depend on each other, and communicate
 //! through node.
 
-use crate::purity::scan::Source;
+use crate::scan::Source;
 use crate::{fixtures, shown, tree};
 
 /// Our crates that a crate may import, including dev-dependencies. `world` and `fake` are for tests only. A new crate needs a row.
@@ -143,7 +143,7 @@ fn manifests_that_break_the_rules_are_found() {
         let manifest: toml::Table = text.parse().unwrap();
         let folder = manifest["package"]["name"].as_str().unwrap().trim_start_matches(OURS).to_owned();
         let mut found = check_manifest(&folder, &manifest);
-        if !crate::tidiness::inherits_lints(&manifest) {
+        if !crate::conventions::inherits_lints(&manifest) {
             found.push("lints".to_owned());
         }
         assert_eq!(found.join(" "), finds, "{name}");

@@ -213,7 +213,7 @@ mod checked {
         let sums: Vec<i128> = (-999..999).filter(|sum| is_subset_sum(*sum, &[63, -130, 0, 64])).collect();
         assert_eq!(sums, [-130, -67, -66, -3, 0, 63, 64, 127]);
     }
-    use crate::harness::register;
+    use crate::support::register;
     use chinwag_api::Count;
 
     fn state(cells: &[(&str, Content)]) -> BTreeMap<String, Content> {

@@ -9,7 +9,7 @@
 //!
 //! Runs of spaces count as one, because the width of a table's columns depends on times and ports.
 
-use crate::harness::{Ground, Told};
+use crate::support::{Ground, Told};
 
 /// Runs all commands of `session` and compares their output.
 pub(crate) async fn plays(ground: &Ground, session: &str) {

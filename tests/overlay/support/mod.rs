@@ -1,6 +1,13 @@
 //! A separate environment for each test, commands as processes, and waiting for conditions.
 
-pub(crate) use crate::daemon::{Daemon, Row};
+pub(crate) mod daemon;
+pub(crate) mod history;
+pub(crate) mod namespace;
+pub(crate) mod settings;
+pub(crate) mod transcript;
+pub(crate) mod writer;
+
+pub(crate) use crate::support::daemon::{Daemon, Row};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Bytes, Content, WriteOp};
 use chinwag_base::key::is_unprintable;
