@@ -72,3 +72,12 @@ fn events_of_the_daemon_have_one_path() {
         assert!(is_exempt || !bypasses(&text), "{}: use EventLog::emit", shown(&path));
     }
 }
+
+/// A skip that only prints its reason would go unnoticed in CI, where `skip` fails the test instead.
+#[test]
+fn every_skip_calls_the_skip_function() {
+    for (path, text) in tree::sources(&root().join("tests/overlay")) {
+        let is_definition = path.ends_with("support/settings.rs");
+        assert_eq!(text.contains("\"SKIPPED"), is_definition, "{}", shown(&path));
+    }
+}

@@ -1,5 +1,6 @@
 //! Both transports and both address families.
 
+use crate::support::settings::has_ipv6;
 use crate::support::{Ground, PATIENCE, agree, register, set};
 use chinwag_base::Address;
 use std::time::Duration;
@@ -43,8 +44,7 @@ async fn two_meet_over_quic_alone() {
 
 #[tokio::test]
 async fn two_meet_over_ipv6() {
-    if std::net::UdpSocket::bind("[::1]:0").is_err() {
-        eprintln!("SKIPPED: this machine has no ::1");
+    if !has_ipv6() {
         return;
     }
     let ground = Ground::new();

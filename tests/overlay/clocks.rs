@@ -1,15 +1,12 @@
 //! Daemons whose wall clock is wrong, and is set right later.
 
-use crate::doctor::libfaketime;
 use crate::store::copy;
+use crate::support::settings::libfaketime;
 use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
 
 /// Starts a daemon whose wall clock is off by `offset`, such as `+365d`. `None` without libfaketime.
 async fn start_with_clock(ground: &Ground, name: &str, offset: &str) -> Option<Daemon> {
-    let Some(library) = libfaketime() else {
-        eprintln!("SKIPPED: there is no libfaketime here: apt-get install faketime");
-        return None;
-    };
+    let library = libfaketime()?;
     let (preload, offset) = (format!("LD_PRELOAD={}", library.display()), format!("FAKETIME={offset}"));
     let program = ["/usr/bin/env", &preload, &offset, "FAKETIME_DONT_FAKE_MONOTONIC=1"];
     Some(ground.start_under(&program, name, &["--listen", "127.0.0.1:0"], &[]).await)

@@ -1,10 +1,10 @@
 //! `chinwag doctor`: no findings on a healthy daemon, and the right ones for each problem.
 
 use crate::full_disk::Disk;
+use crate::support::settings::libfaketime;
 use crate::support::{Ground, Told, eventually, so};
 use chinwag_api::{Doctor, Finding, Verdict};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 
 const LOOPBACK: &str = "127.0.0.1:0";
 
@@ -142,10 +142,7 @@ async fn a_full_and_a_read_only_disk_are_found() {
 
 #[tokio::test]
 async fn a_clock_that_is_wrong_is_found_from_both_sides() {
-    let Some(library) = libfaketime() else {
-        eprintln!("SKIPPED: there is no libfaketime here: apt-get install faketime");
-        return;
-    };
+    let Some(library) = libfaketime() else { return };
     let ground = Ground::new();
     ground.found("alpha", "home").await;
     let alpha = ground.start("alpha").await;
@@ -165,12 +162,4 @@ async fn a_clock_that_is_wrong_is_found_from_both_sides() {
         .await;
     }
     drop(beta);
-}
-
-/// The library itself, because the program `faketime` would be the daemon's parent process.
-pub(crate) fn libfaketime() -> Option<PathBuf> {
-    let folders =
-        std::fs::read_dir("/usr/lib").ok()?.filter_map(|entry| entry.ok().map(|entry| entry.path()));
-    let all = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
-    all.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|library| library.exists())
 }

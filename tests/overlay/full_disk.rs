@@ -1,5 +1,6 @@
 //! A disk that is full for a while.
 
+use crate::support::settings::{is_strict, skip};
 use crate::support::{Ground, agree, eventually, register, set, so};
 use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
@@ -13,18 +14,13 @@ impl Disk {
         std::fs::create_dir(at).unwrap();
         let options = format!("size={size},mode=0700");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).output();
-        match mounted {
-            Ok(output) if output.status.success() => Some(Disk(at.to_owned())),
-            Ok(output) => {
-                let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-                eprintln!("SKIPPED: no tmpfs can be mounted here: {why}");
-                None
-            }
-            Err(error) => {
-                eprintln!("SKIPPED: no tmpfs can be mounted here: {error}");
-                None
-            }
-        }
+        let why = match mounted {
+            Ok(output) if output.status.success() => return Some(Disk(at.to_owned())),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        skip(&format!("no tmpfs can be mounted: {why}"), is_strict());
+        None
     }
 }
 

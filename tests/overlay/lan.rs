@@ -3,6 +3,7 @@
 
 use crate::support::namespace::Namespace;
 use crate::support::settings;
+use crate::support::settings::has_ipv6;
 use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
 use chinwag_api::Verdict;
 use std::time::{Duration, Instant};
@@ -176,8 +177,7 @@ async fn a_fresh_invite_shows_the_way_where_multicast_is_off() {
 
 #[tokio::test]
 async fn members_find_each_other_on_a_network_that_has_ipv6_only() {
-    if std::net::UdpSocket::bind("[::1]:0").is_err() {
-        eprintln!("SKIPPED: this machine has no IPv6");
+    if !has_ipv6() {
         return;
     }
     find_each_other_after_moving(["fd73::1/64", "fd73::2/64"], ["fd73::11/64", "fd73::22/64"]).await;

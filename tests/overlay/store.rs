@@ -30,11 +30,12 @@ async fn a_store_that_cannot_be_read_is_told() {
     let ground = Ground::new();
     let store = home(&ground).await;
     std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o000)).unwrap();
-    if std::fs::File::open(&store).is_err() {
-        is_refused(&ground, &store).await.says("Permission denied");
-    } else {
-        eprintln!("SKIPPED: this user may read everything, so mode 000 refuses nothing");
-    }
+    // Root ignores a file's mode, unless it runs without its capabilities.
+    let is_root = rustix::process::geteuid().is_root();
+    let prefix: &[&str] =
+        if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"] } else { &["env"] };
+    let refused = ground.chinwagd_ends_under(prefix, "alpha").await;
+    refused.exits(4).says("store.redb").says("Permission denied");
     std::fs::remove_file(&store).unwrap();
     std::fs::create_dir(&store).unwrap();
     is_refused(&ground, &store).await.says("the store").says("cannot be used");

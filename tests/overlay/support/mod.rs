@@ -135,6 +135,14 @@ impl Ground {
         command
     }
 
+    fn chinwagd_under(&self, program: &[&str], name: &str) -> Command {
+        let daemon = self.chinwagd(name);
+        let mut command = self.command(program[0]);
+        command.args(&program[1..]).arg(daemon.get_program()).args(daemon.get_args());
+        command.envs(daemon.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command
+    }
+
     /// Runs `chinwag` with these arguments.
     pub(crate) async fn cli<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Told {
         let mut command = self.chinwag();
@@ -152,6 +160,11 @@ impl Ground {
         let mut command = self.chinwagd(name);
         command.args(flags);
         finish(command).await
+    }
+
+    /// Runs a daemon that is expected to end, through another program.
+    pub(crate) async fn chinwagd_ends_under(&self, program: &[&str], name: &str) -> Told {
+        finish(self.chinwagd_under(program, name)).await
     }
 
     /// The same without a name, which must come from elsewhere.
@@ -197,11 +210,7 @@ impl Ground {
         flags: &[&str],
         once: &[&str],
     ) -> Daemon {
-        let daemon = self.chinwagd(name);
-        let mut command = self.command(program[0]);
-        command.args(&program[1..]).arg(daemon.get_program()).args(daemon.get_args());
-        command.envs(daemon.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let mut daemon = self.spawn_command(command, name, flags, once);
+        let mut daemon = self.spawn_command(self.chinwagd_under(program, name), name, flags, once);
         daemon.must_answer().await;
         daemon
     }

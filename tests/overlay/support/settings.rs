@@ -1,4 +1,6 @@
-//! Environment variables that control the tests.
+//! Environment variables that control the tests, and skips for what a machine lacks.
+
+use std::path::PathBuf;
 
 /// Whether `CHINWAG_LONG=1` selects the long versions.
 pub(crate) fn is_long() -> bool {
@@ -24,6 +26,24 @@ pub(crate) fn is_strict() -> bool {
 pub(crate) fn skip(why: &str, must_not: bool) {
     assert!(!must_not, "this may not be skipped here: {why}");
     eprintln!("SKIPPED: {why}");
+}
+
+/// The path of libfaketime, or `None` after a skip. Tests preload the library, because the program `faketime` would be the
+/// daemon's parent process.
+pub(crate) fn libfaketime() -> Option<PathBuf> {
+    let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
+    let library = folders.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|path| path.exists());
+    if library.is_none() {
+        skip("libfaketime is not installed (Debian's package faketime)", is_strict());
+    }
+    library
+}
+
+/// Whether this machine has IPv6 on loopback. Returns `false` after a skip.
+pub(crate) fn has_ipv6() -> bool {
+    let bound = std::net::UdpSocket::bind("[::1]:0");
+    bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_strict())).is_ok()
 }
 
 fn is_one(variable: &str, value: &str) -> bool {
