@@ -148,7 +148,8 @@ async fn the_root_code_puts_out_the_only_admin() {
 async fn a_guest_is_out_when_its_time_is_over_until_an_admin_prolongs_it() {
     let ground = Ground::new();
     let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
-    let invite = ground.type_in("-n alpha invite --expires 2s --for 1s --json").await.exits(0).json();
+    // The grant ends a second after the invite, which must outlast the guest's start on a busy machine.
+    let invite = ground.type_in("-n alpha invite --expires 12s --for 1s --json").await.exits(0).json();
     let guest = ground.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     eventually("its time is over", async || {
         let refused = guest.write(vec![set("late", "x")]).await;
