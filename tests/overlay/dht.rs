@@ -1,5 +1,6 @@
 //! Records on real daemons: written through one, read through another, with members killed in between.
 
+use crate::support::machine::MachineLock;
 use crate::support::settings::is_long;
 use crate::support::{Daemon, Ground, agree, eventually, register, so};
 use chinwag_api::client::file;
@@ -149,7 +150,8 @@ async fn concurrent_puts_are_both_kept() {
 /// As many as a program that does not wait makes at once; the CLI never does.
 #[tokio::test]
 async fn a_burst_of_requests_is_answered_in_full() {
-    let ground = Ground::new();
+    // Each request has the daemon's default timeout.
+    let ground = Ground::with_lock(MachineLock::exclusive().into());
     let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
     let client = &daemons[0].client;

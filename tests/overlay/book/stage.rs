@@ -10,6 +10,7 @@
 
 use super::page::{Block, Fate, Step};
 use super::shape::{begins, fits};
+use crate::support::machine::MachineLock;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -47,6 +48,7 @@ pub(crate) struct Stage {
     /// The last of each kind that was printed.
     secrets: [Option<String>; 2],
     running: Vec<Running>,
+    _lock: MachineLock,
 }
 
 struct Machine {
@@ -76,7 +78,13 @@ impl Stage {
     pub(crate) fn new() -> Self {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
-        Stage { dir, machines: BTreeMap::new(), secrets: [None, None], running: Vec::new() }
+        Stage {
+            dir,
+            machines: BTreeMap::new(),
+            secrets: [None, None],
+            running: Vec::new(),
+            _lock: MachineLock::shared(),
+        }
     }
 
     /// Plays a block and tells what went otherwise.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 async fn laptops_behind_two_home_routers_connect_directly_ten_times_of_ten() {
     let mut slowest = Duration::ZERO;
     for _ in 0..10 {
-        let Some(net) = Internet::new(&[Server, Easy, Easy]).await else { return };
+        let Some(net) = Internet::new(&[Server, Easy, Easy]) else { return };
         let ada = net.found("ada", 0, &[]).await;
         let bob = net.join("bob", 1, &ada, &[]).await;
         let joins = async {
@@ -26,7 +26,7 @@ async fn laptops_behind_two_home_routers_connect_directly_ten_times_of_ten() {
 
 #[tokio::test]
 async fn laptops_that_have_met_reconnect_without_a_public_member() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy]).await else { return };
+    let Some(net) = Internet::new(&[Server, Easy, Easy]) else { return };
     let mut ada = net.found("ada", 0, &[]).await;
     let (mut bob, mut cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
     connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
@@ -56,7 +56,7 @@ async fn laptops_that_have_met_reconnect_without_a_public_member() {
 
 #[tokio::test]
 async fn a_laptop_that_moves_is_never_down() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy, Hotel]).await else { return };
+    let Some(net) = Internet::new(&[Server, Easy, Easy, Hotel]) else { return };
     let ada = net.found("ada", 0, &[]).await;
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
     let all = [&ada, &bob, &cyn];

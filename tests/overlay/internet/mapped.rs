@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 #[tokio::test]
 async fn a_port_mapping_connects_hard_nats_and_ends_with_the_daemon() {
     for protocol in ["PCP", "NAT-PMP", "UPnP"] {
-        let Some(net) = Internet::new(&[Server, Hard, Hard]).await else { return };
+        let Some(net) = Internet::new(&[Server, Hard, Hard]) else { return };
         let gateway = Gateway::start(net.site(1), Internet::address(1), protocol);
         let ada = net.found("ada", 0, &[]).await;
         let bob = net.join("bob", 1, &ada, &[]).await;
@@ -33,7 +33,7 @@ async fn a_port_mapping_connects_hard_nats_and_ends_with_the_daemon() {
 
 #[tokio::test]
 async fn members_of_one_lan_ask_their_router_for_nothing() {
-    let Some(net) = Internet::new(&[Easy]).await else { return };
+    let Some(net) = Internet::new(&[Easy]) else { return };
     let gateway = Gateway::start(net.site(0), Internet::address(0), "PCP");
     let ada = net.found("ada", 0, &[]).await;
     let (bob, mut cyn) = (net.join("bob", 0, &ada, &[]).await, net.join("cyn", 0, &ada, &[]).await);
@@ -49,7 +49,7 @@ async fn members_of_one_lan_ask_their_router_for_nothing() {
 
 #[tokio::test]
 async fn a_member_that_announces_a_forwarded_port_invites_and_relays() {
-    let Some(net) = Internet::new(&[Hard, Hard, Hotel]).await else { return };
+    let Some(net) = Internet::new(&[Hard, Hard, Hotel]) else { return };
     let forward = "nft add rule router mapped iifname wan meta l4proto { tcp, udp } th dport 443 dnat to 192.168.1.10:7171";
     net.site(0).run(forward).unwrap();
     let ada = net.found("ada", 0, &["--announce", "203.0.113.1:443"]).await;

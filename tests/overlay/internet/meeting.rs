@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 #[tokio::test]
 async fn laptops_that_have_both_moved_meet_through_the_bittorrent_dht() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy, Easy]).await else { return };
+    let Some(net) = Internet::new(&[Server, Easy, Easy, Easy]) else { return };
     let dht = net
         .site(0)
         .within(|| mainline::Testnet::builder(5).bind_address(Internet::address(0)).build().unwrap());

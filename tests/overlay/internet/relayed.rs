@@ -19,7 +19,7 @@ fn until_relayed(host: &Host) -> Duration {
 
 #[tokio::test]
 async fn hard_nats_and_a_hotel_exchange_records_and_files_through_a_relay() {
-    let Some(net) = Internet::new(&[Server, Hard, Hard, Hotel]).await else { return };
+    let Some(net) = Internet::new(&[Server, Hard, Hard, Hotel]) else { return };
     let ada = net.found("ada", 0, &[]).await;
     let bob = net.join("bob", 1, &ada, &[]).await;
     let joins = async {
@@ -54,7 +54,7 @@ async fn hard_nats_and_a_hotel_exchange_records_and_files_through_a_relay() {
 
 #[tokio::test]
 async fn a_relayed_connection_becomes_direct_under_load() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy]).await else { return };
+    let Some(net) = Internet::new(&[Server, Easy, Easy]) else { return };
     net.cut(1, 2, true);
     let ada = net.found("ada", 0, &[]).await;
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
@@ -84,7 +84,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
 #[tokio::test]
 async fn the_end_of_a_relay_accuses_no_other_member() {
     for end in ["kill -9", "a cut link"] {
-        let Some(net) = Internet::new(&[Server, Server, Hard, Hard, Hard, Hard, Hotel]).await else { return };
+        let Some(net) = Internet::new(&[Server, Server, Hard, Hard, Hard, Hard, Hotel]) else { return };
         let mut ada = net.found("ada", 0, &[]).await;
         let mut laptops = Vec::new();
         for site in 2..7 {
@@ -118,7 +118,7 @@ async fn the_end_of_a_relay_accuses_no_other_member() {
 
 #[tokio::test]
 async fn a_full_line_causes_no_suspicion() {
-    let Some(net) = Internet::new(&[Server, Hard, Hard]).await else { return };
+    let Some(net) = Internet::new(&[Server, Hard, Hard]) else { return };
     net.site(1).run("tc qdisc replace dev wan root tbf rate 10mbit burst 16k latency 200ms").unwrap();
     let ada = net.found("ada", 0, &[]).await;
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
@@ -149,7 +149,7 @@ async fn a_full_line_causes_no_suspicion() {
 
 #[tokio::test]
 async fn without_a_relay_the_doctor_says_what_to_do() {
-    let Some(net) = Internet::new(&[Server, Hard, Hard]).await else { return };
+    let Some(net) = Internet::new(&[Server, Hard, Hard]) else { return };
     let ada = net.found("ada", 0, &["--no-relay"]).await;
     let bob = net.join("bob", 1, &ada, &["--no-port-mapping"]).await;
     let cyn = net.join("cyn", 2, &ada, &[]).await;

@@ -5,6 +5,7 @@
 
 use crate::faults::net::plug_in;
 use crate::faults::router::Router;
+use crate::support::machine::MachineLock;
 use crate::support::namespace::Namespace;
 use crate::support::settings::{is_strict, skip};
 use crate::support::{Daemon, Ground, Told};
@@ -13,12 +14,9 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// One way between a router and the backbone.
 const ACCESS_DELAY: Duration = Duration::from_millis(15);
-/// One internet at a time: a thread of the test forwards its packets, and on a crowded machine members would suspect each other.
-static TURN: Semaphore = Semaphore::const_new(1);
 
 /// What has a public address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +36,8 @@ pub(super) struct Internet {
     backbone: Router,
     sites: Vec<(Site, Arc<Namespace>)>,
     last_laptop: AtomicU8,
-    _turn: SemaphorePermit<'static>,
+    /// Exclusive: a thread of the test forwards all packets, and on a busy machine members would suspect each other.
+    lock: Arc<MachineLock>,
 }
 
 /// A machine with its daemon. Each has a ground of its own, so that daemons can't meet through the runtime directory.
@@ -52,12 +51,12 @@ pub(super) struct Host {
 
 impl Internet {
     /// `None`, with a printed reason, without root, `/dev/net/tun` or nftables.
-    pub(super) async fn new(sites: &[Site]) -> Option<Self> {
-        let turn = TURN.acquire().await.unwrap();
-        Self::build(sites, turn).inspect_err(|why| skip(why, is_strict())).ok()
+    pub(super) fn new(sites: &[Site]) -> Option<Self> {
+        Self::build(sites).inspect_err(|why| skip(why, is_strict())).ok()
     }
 
-    fn build(kinds: &[Site], turn: SemaphorePermit<'static>) -> Result<Self, String> {
+    fn build(kinds: &[Site]) -> Result<Self, String> {
+        let lock = Arc::new(MachineLock::exclusive());
         let (mut sites, mut devices) = (Vec::new(), Vec::new());
         for (n, &kind) in kinds.iter().enumerate() {
             let site = Namespace::new("site")?;
@@ -74,7 +73,7 @@ impl Internet {
             (0..kinds.len())
                 .for_each(|to| backbone.change(from, to, |link| link.delay = delay(from) + delay(to)));
         }
-        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10), _turn: turn })
+        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10), lock })
     }
 
     pub(super) fn address(site: usize) -> Ipv4Addr {
@@ -117,7 +116,7 @@ impl Internet {
                 Arc::new(laptop)
             }
         };
-        let ground = Ground::new();
+        let ground = Ground::with_lock(self.lock.clone());
         let daemon =
             ground.start_under(&machine.program(), name, &[flags, &["--no-mdns"]].concat(), once).await;
         Host { daemon, ground, machine, number }

@@ -2,6 +2,7 @@
 
 pub(crate) mod daemon;
 pub(crate) mod history;
+pub(crate) mod machine;
 pub(crate) mod namespace;
 pub(crate) mod settings;
 pub(crate) mod transcript;
@@ -11,10 +12,12 @@ pub(crate) use crate::support::daemon::{Daemon, Row};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Bytes, Content, WriteOp};
 use chinwag_base::key::is_unprintable;
+use machine::MachineLock;
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -56,6 +59,7 @@ pub(crate) fn so(yes: bool, why_not: impl FnOnce() -> String) -> Result<(), Stri
 pub(crate) struct Ground {
     dir: TempDir,
     runtime: PathBuf,
+    _lock: Arc<MachineLock>,
 }
 
 /// The output and exit status of a command.
@@ -94,11 +98,16 @@ impl Told {
 
 impl Ground {
     pub(crate) fn new() -> Self {
+        Self::with_lock(Arc::new(MachineLock::shared()))
+    }
+
+    /// For a test that has taken the exclusive lock.
+    pub(crate) fn with_lock(lock: Arc<MachineLock>) -> Self {
         // A short path, because it contains sockets.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
         let runtime = dir.path().join("run");
         Runtime::at(&runtime).create().unwrap();
-        Ground { dir, runtime }
+        Ground { dir, runtime, _lock: lock }
     }
 
     pub(crate) fn path(&self) -> &Path {
