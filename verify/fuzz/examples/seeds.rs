@@ -1,6 +1,5 @@
-//! Writes the seeds in `corpus/` from real values: small files, several per target, identical each time.
-//!
-//! It deletes no other files: inputs found by earlier runs stay.
+//! Writes the fuzzer's seeds to `target/seeds/`, by encoding real values. Each run of the fuzzer does this first, so a change
+//! of a format leaves no stale seeds. Fails if a frame among them doesn't decode.
 
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
 use chinwag_crdt::{Dot, Hlc};
@@ -16,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn main() {
+    let _ = std::fs::remove_dir_all(folder());
     let scenes = scenes();
     frames(&scenes);
     for (name, (script, _)) in &scenes {
@@ -32,11 +32,11 @@ fn main() {
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/seeds")
 }
 
 fn write(target: &str, name: &str, bytes: &[u8]) {
-    let folder = folder().join("corpus").join(target);
+    let folder = folder().join(target);
     std::fs::create_dir_all(&folder).expect("a folder for the seeds");
     std::fs::write(folder.join(name), bytes).expect("a seed is written");
 }

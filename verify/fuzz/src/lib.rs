@@ -5,8 +5,8 @@
 //! group; each lists at its top what it checks besides the absence of panics. A new decoder needs a place in a target,
 //! and a real value in `examples/seeds.rs`.
 //!
-//! `verify/fuzz/run` runs all targets for a while. Each starts with the small seeds in `corpus/`, which are generated from
-//! real values by `cargo run --example seeds` in this folder.
+//! `verify/fuzz/run` runs all targets for a while. Each starts with the small seeds, which are generated from
+//! real values by `examples/seeds.rs`.
 //!
 //! - [`alloc`]: measures allocations of a decoder.
 //! - [`samples`]: real values, for the seeds and for comparisons.
