@@ -1,12 +1,12 @@
 //! A daemon: an engine on a home, a name in the runtime directory, and the API.
 
 use crate::config::Config;
-use crate::engine::driver::{Command, Ending, Stopped};
-use crate::engine::{Engine, Unanswered};
-use crate::events::EventLog;
+use crate::engine::{Command, StopMode, StopReason};
+use crate::engine::{Engine, EngineError};
+use crate::events::EventSink;
+use crate::events::LogEvent;
+use crate::events::bus::{EventBus, Subscription};
 use crate::events::history::History;
-use crate::events::listeners::{Listeners, Reader};
-use crate::events::observe::Row;
 use crate::http;
 use crate::ops::join::enter;
 use crate::ops::snapshots;
@@ -60,8 +60,8 @@ pub(crate) struct Shared {
     pub(crate) home: Home,
     pub(crate) name: Name,
     pub(crate) started: Moment,
-    pub(crate) listeners: Listeners,
-    pub(crate) log: EventLog,
+    pub(crate) listeners: EventBus,
+    pub(crate) log: EventSink,
     pub(crate) history: History,
     /// Held while an overlay is founded or joined, so that it happens once at a time.
     pub(crate) entering: tokio::sync::Mutex<()>,
@@ -77,7 +77,7 @@ pub(crate) struct Shared {
     published: Mutex<Option<Entry>>,
     /// Where the engine listens. It lives on when one engine makes room for another.
     addresses: watch::Sender<Vec<Address>>,
-    stop: watch::Sender<Option<Stopped>>,
+    stop: watch::Sender<Option<StopReason>>,
     /// What the member says of itself now; `config` has what it said at the start.
     tags: Mutex<Tags>,
     /// What the member reports to be wrong with itself.
@@ -93,7 +93,7 @@ pub(crate) struct Shared {
 
 /// The store of a daemon that enters an overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OwnStore {
+pub(crate) enum ExistingStore {
     /// Its keys become the overlay's.
     Keep,
     /// The next engine starts with an empty store.
@@ -113,8 +113,8 @@ impl Daemon {
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let name = claim.as_ref().map_or_else(|| config.name.clone(), |c| c.name().clone());
-        let listeners = Listeners::new(rand::random());
-        let log = EventLog::open(listeners.clone(), home.events_path());
+        let listeners = EventBus::new(rand::random());
+        let log = EventSink::open(listeners.clone(), home.events_path());
         // Before anything can happen.
         let hook = config.on_member.clone().map(|command| (command, listeners.events(Level::Info)));
         let (stop, _) = watch::channel(None);
@@ -137,7 +137,7 @@ impl Daemon {
         let socket = match claim.as_ref().map(|claim| http::bind(claim.socket())).transpose() {
             Ok(socket) => socket,
             Err(failure) => {
-                engine.end(Ending::Stop).await;
+                engine.stop(StopMode::Stop).await;
                 return Err(failure);
             }
         };
@@ -206,7 +206,7 @@ impl Handle {
     }
 
     /// The path for events of the process.
-    pub(crate) fn log(&self) -> &EventLog {
+    pub(crate) fn log(&self) -> &EventSink {
         &self.shared.log
     }
 
@@ -275,7 +275,7 @@ impl Handle {
     /// If the daemon is no longer a member, or is stopping or overloaded.
     pub async fn get(&self, key: &Key) -> Result<Option<Read>, Failure> {
         let key = key.clone();
-        Ok(self.shared.member().await?.look(move |node, _, _| node.gossip().replica().get(&key)).await?)
+        Ok(self.shared.member().await?.query(move |node, _, _| node.gossip().replica().get(&key)).await?)
     }
 
     /// Asks the owners of a record of the DHT, and returns what came of it.
@@ -326,12 +326,12 @@ impl Handle {
     }
 
     /// The events of the node from now on, as `GET /v1/events` has them.
-    pub fn events(&self) -> Reader {
+    pub fn events(&self) -> Subscription {
         self.shared.listeners.events(Level::Trace)
     }
 
     /// The changes that become visible from now on, as `GET /v1/watch` has them.
-    pub fn changes(&self) -> Reader {
+    pub fn changes(&self) -> Subscription {
         self.shared.listeners.changes()
     }
 
@@ -347,17 +347,17 @@ impl Handle {
     ///
     /// # Errors
     /// Why the daemon cannot go on.
-    pub async fn stopped(&self) -> Result<Ending, Failure> {
+    pub async fn stopped(&self) -> Result<StopMode, Failure> {
         let mut stop = self.shared.stop.subscribe();
         let how = stop.wait_for(Option::is_some).await.map(|how| how.clone());
         match how.ok().flatten() {
-            Some(Stopped::Failed(why)) => {
+            Some(StopReason::Failed(why)) => {
                 Err(Failure::new(Kind::Storage, "the daemon has stopped because of a failure")
                     .because(why)
                     .hint("read its log")
                     .hint("chinwag doctor    examines its store"))
             }
-            Some(Stopped::Superseded | Stopped::Outdated(_)) => {
+            Some(StopReason::Superseded | StopReason::Outdated(_)) => {
                 let failure = self.shared.home.superseded();
                 Err(match self.shared.home.check_not_superseded() {
                     Ok(()) => failure
@@ -365,15 +365,15 @@ impl Handle {
                     Err(_) => failure,
                 })
             }
-            Some(Stopped::Asked(ending)) => Ok(ending),
-            None => Ok(Ending::Stop),
+            Some(StopReason::Requested(ending)) => Ok(ending),
+            None => Ok(StopMode::Stop),
         }
     }
 
     /// Says goodbye to the other members, closes the store and returns. The node stays a member.
     pub async fn stop(self) {
         // If a client has made it leave and the archive fails, the next start reports that it has left.
-        let _ = self.end(Ending::Stop).await;
+        let _ = self.end(StopMode::Stop).await;
     }
 
     /// Hands over what only this node has, leaves the overlay for good, erases the key, and stops.
@@ -382,7 +382,7 @@ impl Handle {
     /// If the hand-over fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<(), Failure> {
         let left = crate::ops::leave::leave(&self.shared, false, Some(timeout)).await.map(drop);
-        let ended = self.end(Ending::Stop).await;
+        let ended = self.end(StopMode::Stop).await;
         left.and(ended)
     }
 
@@ -395,14 +395,14 @@ impl Handle {
                 crate::ops::leave::leave(&self.shared, false, Some(TERM_HAND_OVER_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
-            let row = crate::events::observe::Row::new(chinwag_api::event::Level::Warn, "leave.failed")
+            let row = crate::events::LogEvent::new(chinwag_api::event::Level::Warn, "leave.failed")
                 .with("why", why);
             let _ = engine.send(Command::Tell(row));
         }
     }
 
     /// Ends the daemon. It fails only if the daemon has left its overlay and its data can't be archived.
-    pub(crate) async fn end(mut self, ending: Ending) -> Result<(), Failure> {
+    pub(crate) async fn end(mut self, ending: StopMode) -> Result<(), Failure> {
         for task in std::mem::take(&mut self.tasks) {
             task.abort();
         }
@@ -413,12 +413,12 @@ impl Handle {
         let engine = self.shared.engine.write().await.take();
         let mut left = None;
         if let Some(engine) = engine
-            && engine.end(ending).await == Stopped::Asked(Ending::Leave)
+            && engine.stop(ending).await == StopReason::Requested(StopMode::Leave)
         {
             left = Some(engine.keypair.id());
         }
         self.shared.history.save();
-        self.shared.log.emit(Row::new(Level::Info, "daemon.stopped"));
+        self.shared.log.emit(LogEvent::new(Level::Info, "daemon.stopped"));
         self.shared.log.save();
         let archived = left.map_or(Ok(()), |id| self.shared.home.archive(id));
         // An API connection that is still open keeps `shared`, but neither the name nor the home.
@@ -440,19 +440,19 @@ pub(crate) fn leaving() -> Failure {
     Failure::new(Kind::Leaving, "the daemon is stopping")
 }
 
-impl From<Unanswered> for Failure {
-    fn from(why: Unanswered) -> Failure {
+impl From<EngineError> for Failure {
+    fn from(why: EngineError) -> Failure {
         match why {
-            Unanswered::Busy => Failure::new(Kind::Busy, "too many requests are waiting already")
+            EngineError::Busy => Failure::new(Kind::Busy, "too many requests are waiting already")
                 .hint("try again in a moment"),
-            Unanswered::Stopping => leaving(),
+            EngineError::Stopping => leaving(),
         }
     }
 }
 
 impl Shared {
     /// Tells the process that it may end.
-    pub(crate) fn stop(&self, how: Stopped) {
+    pub(crate) fn stop(&self, how: StopReason) {
         self.stop.send_if_modified(|stop| {
             let first = stop.is_none();
             stop.get_or_insert(how);
@@ -471,7 +471,7 @@ impl Shared {
     /// `not_member` if this node no longer belongs to its overlay: its state is out of date, and its writes reach no member.
     pub(crate) async fn member(&self) -> Result<Arc<Engine>, Failure> {
         let engine = self.running().await?;
-        engine.is_member()?;
+        engine.check_member()?;
         Ok(engine)
     }
 
@@ -482,16 +482,16 @@ impl Shared {
         self: &Arc<Self>,
         papers: &Papers,
         seed: Option<(NodeId, Vec<Address>)>,
-        store: OwnStore,
+        store: ExistingStore,
     ) -> Result<(), Failure> {
         match store {
-            OwnStore::Keep => self.home.keep(papers)?,
-            OwnStore::SetAside => self.home.keep_without_store(papers)?,
+            ExistingStore::Keep => self.home.keep(papers)?,
+            ExistingStore::SetAside => self.home.keep_without_store(papers)?,
         }
         let shared = self.clone();
         let restarted = tokio::spawn(async move { shared.exchange_engines(seed, store).await }).await;
         restarted.unwrap_or_else(|e| {
-            self.stop(Stopped::Failed(e.to_string()));
+            self.stop(StopReason::Failed(e.to_string()));
             Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(e.to_string()))
         })
     }
@@ -499,19 +499,19 @@ impl Shared {
     /// Replaces the stopped engine by one whose generation is higher than `floor`.
     async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
         // It returns when the store is closed.
-        self.running().await?.end(Ending::Restart).await;
+        self.running().await?.stop(StopMode::Restart).await;
         crate::store::state::raise_generation(&self.home.store_path(), floor)?;
-        self.clone().exchange_engines(None, OwnStore::Keep).await
+        self.clone().exchange_engines(None, ExistingStore::Keep).await
     }
 
     async fn exchange_engines(
         self: Arc<Self>,
         seed: Option<(NodeId, Vec<Address>)>,
-        store: OwnStore,
+        store: ExistingStore,
     ) -> Result<(), Failure> {
         let mut slot = self.engine.write().await;
         if let Some(old) = slot.take() {
-            old.end(Ending::Stop).await;
+            old.stop(StopMode::Stop).await;
         }
         self.addresses.send_replace(Vec::new());
         let (log, history) = (self.log.clone(), self.history.clone());
@@ -524,7 +524,7 @@ impl Shared {
                 Ok(())
             }
             Err(mut failure) => {
-                if store == OwnStore::SetAside
+                if store == ExistingStore::SetAside
                     && let Err(why) = self.home.restore_store()
                 {
                     failure = failure.because(why.to_string());
@@ -534,7 +534,7 @@ impl Shared {
                 // The client that has asked for the restart still waits for its reply.
                 tokio::spawn(async move {
                     sleep(REPLY_WITHIN).await;
-                    self.stop(Stopped::Failed(why));
+                    self.stop(StopReason::Failed(why));
                 });
                 Err(failure)
             }
@@ -565,7 +565,7 @@ impl Shared {
             return;
         }
         if let Err(error) = claim.publish(&entry) {
-            self.log.emit(Row::new(Level::Warn, "runtime.unwritable").with("why", error.to_string()));
+            self.log.emit(LogEvent::new(Level::Warn, "runtime.unwritable").with("why", error.to_string()));
             return;
         }
         if let Some(address) = entry.addresses.first() {
@@ -593,7 +593,7 @@ impl Shared {
             match bound {
                 Ok((listener, claim)) => {
                     self.log.emit(
-                        Row::new(Level::Info, "runtime.moved")
+                        LogEvent::new(Level::Info, "runtime.moved")
                             .with("socket", claim.socket().display().to_string()),
                     );
                     *lock(&self.claim) = Some(claim);
@@ -601,9 +601,9 @@ impl Shared {
                     self.publish().await;
                     return listener;
                 }
-                Err(why) => {
-                    self.log.emit(Row::new(Level::Debug, "runtime.unwritable").with("why", why.to_string()))
-                }
+                Err(why) => self
+                    .log
+                    .emit(LogEvent::new(Level::Debug, "runtime.unwritable").with("why", why.to_string())),
             }
             sleep(DISCOVER_EVERY).await;
         }
@@ -672,13 +672,13 @@ async fn supervise(shared: Arc<Shared>) {
         let stopped = shared.engine.read().await.as_ref().map(|engine| engine.watch_stopped());
         let Some(mut stopped) = stopped else { return };
         let how = stopped.wait_for(Option::is_some).await.map(|how| how.clone());
-        if let Ok(Some(Stopped::Outdated(generation))) = how
+        if let Ok(Some(StopReason::Outdated(generation))) = how
             && raises < GENERATION_RAISES_MAX
         {
             raises += 1;
             match shared.restart_above(generation).await {
                 Ok(()) => continue,
-                Err(failure) => return shared.stop(Stopped::Failed(failure.to_string())),
+                Err(failure) => return shared.stop(StopReason::Failed(failure.to_string())),
             }
         }
         // A restart takes the engine out before it stops; then there is a new one to look after.
@@ -686,11 +686,11 @@ async fn supervise(shared: Arc<Shared>) {
             continue;
         }
         let how = how.ok().flatten();
-        if matches!(how, Some(Stopped::Superseded | Stopped::Outdated(_))) {
+        if matches!(how, Some(StopReason::Superseded | StopReason::Outdated(_))) {
             // `Handle::stopped` reports a mark that is missing.
             let _ = shared.home.mark_superseded();
         }
-        shared.stop(how.unwrap_or_else(|| Stopped::Failed("the driver task panicked".into())));
+        shared.stop(how.unwrap_or_else(|| StopReason::Failed("the driver task panicked".into())));
         return;
     }
 }

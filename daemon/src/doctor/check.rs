@@ -1,6 +1,6 @@
 //! `chinwag check`: verifies the store of the replicated state, and the records of the DHT.
 
-use crate::engine::driver::Live;
+use crate::engine::ReplicaSummary;
 use crate::ops::snapshots;
 use crate::store::dht::{self, ExaminedRecords};
 use crate::store::home::Home;
@@ -44,7 +44,13 @@ pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
 }
 
 /// The report on a running daemon's store, and on what it holds at the same commit.
-pub(crate) fn check_running(name: String, dir: &Path, examined: Examined, kept: Kept, live: Live) -> Check {
+pub(crate) fn check_running(
+    name: String,
+    dir: &Path,
+    examined: Examined,
+    kept: Kept,
+    live: ReplicaSummary,
+) -> Check {
     let finding = compare(&examined, live);
     report(Some(name), dir, examined, Some(kept), finding)
 }
@@ -175,7 +181,7 @@ fn unrepaired(examined: &Examined) -> Option<Finding> {
 }
 
 /// The disk and the memory, at one commit.
-fn compare(examined: &Examined, live: Live) -> Finding {
+fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
     let (live_digest, live_clock) = (live.state, live.clock);
     let live_keys = live.keys as u64;
@@ -209,11 +215,11 @@ mod tests {
         Examined { counts: CheckedStore { position: 3, keys: 1, ..Default::default() }, ..Default::default() }
     }
 
-    fn live() -> Live {
-        Live { position: 3, clock: Digest::EMPTY, state: Digest::EMPTY, keys: 1 }
+    fn live() -> ReplicaSummary {
+        ReplicaSummary { position: 3, clock: Digest::EMPTY, state: Digest::EMPTY, keys: 1 }
     }
 
-    fn check(examined: Examined, live: Live) -> (bool, Vec<(String, Verdict)>) {
+    fn check(examined: Examined, live: ReplicaSummary) -> (bool, Vec<(String, Verdict)>) {
         let check =
             check_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
         assert!(check.findings.iter().all(|f| !f.verdict.needs_action() || !f.tries.is_empty()));
@@ -232,7 +238,7 @@ mod tests {
 
     #[test]
     fn each_mismatch_is_reported() {
-        let bad = |examined: Examined, live: Live, finding: (String, Verdict)| {
+        let bad = |examined: Examined, live: ReplicaSummary, finding: (String, Verdict)| {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
         };
@@ -243,10 +249,10 @@ mod tests {
         bad(Examined { checkpoint_agrees: Some(false), ..well() }, live(), of("cells", Verdict::Bad));
         let audit = Audit { faults: vec![Fault::Clock], ..well().audit };
         bad(Examined { audit, ..well() }, live(), of("cells", Verdict::Bad));
-        bad(well(), Live { position: 4, ..live() }, of("live", Verdict::Bad));
-        bad(well(), Live { keys: 2, ..live() }, of("live", Verdict::Bad));
-        bad(well(), Live { state: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
-        bad(well(), Live { clock: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
+        bad(well(), ReplicaSummary { position: 4, ..live() }, of("live", Verdict::Bad));
+        bad(well(), ReplicaSummary { keys: 2, ..live() }, of("live", Verdict::Bad));
+        bad(well(), ReplicaSummary { state: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
+        bad(well(), ReplicaSummary { clock: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
     }
 
     #[test]

@@ -72,7 +72,8 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
     }
     match home.papers() {
         Ok(Some(papers)) => {
-            let excluded = crate::engine::admit::stored_exclusion(&home).map(|why| of_failure("grant", &why));
+            let excluded =
+                crate::engine::authorizer::stored_exclusion(&home).map(|why| of_failure("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&papers, id))));
             findings.push(root(&home, papers.overlay()));
             let members = crate::store::members::read(&home.members_path(), papers.overlay());

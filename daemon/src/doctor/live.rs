@@ -52,7 +52,7 @@ struct Other {
 pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
     let engine = shared.running().await?;
     let mut findings = health::findings(shared).await;
-    if engine.answers().is_err() {
+    if engine.check_responsive().is_err() {
         return Ok(findings);
     }
     let gauges = engine.gauges();
@@ -62,24 +62,24 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
         return Ok(findings);
     }
     let exposure = gauges.exposure.clone();
-    let look = engine.look(|node, observer, now| {
+    let look = engine.query(|node, reporter, now| {
         let me = node.membership().me();
         let others = node.membership().members(now).filter(|member| member.id != me);
         let others = others.map(|mut m| Other {
             id: m.id,
-            name: observer.name(&m.id),
+            name: reporter.name(&m.id),
             is_down: m.state == State::Down,
             is_stopped: m.state == State::Stopped,
             health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present()),
             addresses: m.addresses,
         });
-        (others.collect::<Vec<_>>(), silence(node, observer, now), Report::new(exposure, node, observer, now))
+        (others.collect::<Vec<_>>(), silence(node, reporter, now), Report::new(exposure, node, reporter, now))
     });
     let (others, silence, report) = look.await?;
     let addresses = shared.addresses();
     let names: BTreeMap<NodeId, String> = others.iter().map(|other| (other.id, other.name.clone())).collect();
     findings.extend(forks(&gauges, &names));
-    let seen = engine.look(Seen::look).await?;
+    let seen = engine.query(Seen::look).await?;
     findings.extend(online(seen.members.online(), seen.in_step.of, seen.only_here));
     if let Some(silence) = silence {
         let is_offline = silence.kind == OFFLINE;

@@ -3,11 +3,11 @@
 //! Order matters after a pause: first the node is told how long it did not run, then it is given the frames that
 //! waited, and only then does a timer run. Otherwise a laptop that wakes up would suspect all members.
 
-use crate::engine::admit::Door;
+use crate::engine::authorizer::Authorizer;
 use crate::engine::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::history::Recorder;
-use crate::events::observe::{Observer, Row};
+use crate::events::{LogEvent, Reporter};
 use crate::net::nat::Mapper;
 use crate::net::transport::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::store::ages::AgesFile;
@@ -43,21 +43,21 @@ const WALL_EVERY: Duration = Duration::from_secs(1);
 /// What clients ask of the driver.
 pub(crate) enum Command {
     /// Give the node its replicated state, and log these rows about damage in it.
-    Recover(Box<chinwag_gossip::Gossip>, Vec<Row>),
+    Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),
     /// Pass a request to the node, and send back its reply.
     Call(Ask, oneshot::Sender<Reply>),
     /// Pass an input without a reply to the node.
     Input(Input),
     /// Look at the node. The closure runs on the driver's task and must be quick.
-    Look(Look),
+    Query(Query),
     /// Show the store as of a commit, and what the node holds at the same commit.
-    Snapshot(oneshot::Sender<Result<(Snapshot, Live), String>>),
+    Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
     /// Write the state down, and give back the room that its file does not need.
     Compact(oneshot::Sender<Result<Compacted, String>>),
     /// Log an event from outside the node.
-    Tell(Row),
+    Tell(LogEvent),
     /// Stop.
-    End(Ending),
+    Stop(StopMode),
 }
 
 /// The input for a client's request, which gets this id.
@@ -65,7 +65,7 @@ pub(crate) type Ask = Box<dyn FnOnce(RequestId) -> Input + Send>;
 
 /// What the node holds of the replicated state, at one commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Live {
+pub(crate) struct ReplicaSummary {
     pub(crate) position: u64,
     pub(crate) clock: Digest,
     pub(crate) state: Digest,
@@ -73,15 +73,15 @@ pub(crate) struct Live {
 }
 
 /// A look at the node, on the driver's task.
-pub(crate) type Look = Box<dyn FnOnce(&Node, &Observer, Moment) + Send>;
+pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
 
 /// How a daemon is asked to end. It says goodbye in each case, so that its peers know at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Ending {
+pub enum StopMode {
     /// It stays a member. The others see it as stopped, and keep the writes that it misses.
     #[default]
     Stop,
-    /// As [`Ending::Stop`], and then start again.
+    /// As [`StopMode::Stop`], and then start again.
     Restart,
     /// It has left its overlay. Its key is erased and its data moved to an archive.
     Leave,
@@ -89,9 +89,9 @@ pub enum Ending {
 
 /// Why the driver stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stopped {
+pub(crate) enum StopReason {
     /// It was asked to end, and has.
-    Asked(Ending),
+    Requested(StopMode),
     /// A newer process has this node's key.
     Superseded,
     /// It cannot go on.
@@ -108,12 +108,12 @@ pub(crate) struct Driver {
     pub(crate) storage: Storage,
     /// `None` without an overlay.
     pub(crate) members: Option<MembersWriter>,
-    pub(crate) door: Door,
+    pub(crate) authorizer: Authorizer,
     pub(crate) stored: mpsc::UnboundedReceiver<Stored>,
     pub(crate) records: RecordStorage,
     pub(crate) records_stored: mpsc::UnboundedReceiver<RecordsStored>,
     pub(crate) commands: mpsc::Receiver<Command>,
-    pub(crate) observer: Observer,
+    pub(crate) reporter: Reporter,
     pub(crate) ages: AgesFile,
     pub(crate) recorder: Recorder,
     pub(crate) gauges: Arc<Mutex<Gauges>>,
@@ -128,7 +128,7 @@ pub(crate) struct Turn {
     last_request: u64,
     /// Clients that wait for a reply of the node.
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
-    snapshots: VecDeque<oneshot::Sender<Result<(Snapshot, Live), String>>>,
+    snapshots: VecDeque<oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>>,
     compactions: Vec<oneshot::Sender<Result<Compacted, String>>>,
     budgets: Budgets,
     /// `None` until the node has its replicated state.
@@ -140,7 +140,7 @@ pub(crate) struct Turn {
     has_left: bool,
     outdated: Option<Generation>,
     departed: bool,
-    ending: Ending,
+    ending: StopMode,
     stop_by: Option<Moment>,
     failed: Option<String>,
     /// A newer process has this node's key.
@@ -159,11 +159,11 @@ enum Woken {
 
 impl Driver {
     /// Runs until it is asked to end, or cannot go on.
-    pub(crate) async fn run(mut self) -> Stopped {
+    pub(crate) async fn run(mut self) -> StopReason {
         let mut next_wall = clock::now();
         let mut began = clock::now();
         let mut timer = Timer::new();
-        self.observer.learn_names(self.node.membership());
+        self.reporter.learn_names(self.node.membership());
         loop {
             let now = clock::now();
             if now >= next_wall {
@@ -172,7 +172,7 @@ impl Driver {
                 lock(&self.gauges).sample(now);
                 self.recorder.look(now, clock::wall(), &self.node);
                 self.follow_replication(now);
-                self.observer.check_silence(now, clock::wall(), &self.node);
+                self.reporter.check_silence(now, clock::wall(), &self.node);
                 self.cancel_abandoned(now);
                 self.announce(now);
                 if self.ages.is_due(now) {
@@ -183,7 +183,7 @@ impl Driver {
             let deadline = self.node.next_deadline().map_or(next_wall, |d| d.min(next_wall));
             let deadline = self.turn.stop_by.map_or(deadline, |by| deadline.min(by));
             let deadline = self.resume_peers(now).map_or(deadline, |at| deadline.min(at));
-            let deadline = self.observer.next_deadline().map_or(deadline, |at| deadline.min(at));
+            let deadline = self.reporter.next_deadline().map_or(deadline, |at| deadline.min(at));
             let ready = clock::now();
             self.note_stall(ready.since(began));
             // What is overdue already is work that goes on at once, and no pause of this process.
@@ -200,24 +200,24 @@ impl Driver {
             if self.node.next_deadline().is_some_and(|d| d <= now) {
                 self.handle(now, Input::Tick);
             }
-            self.observer.follow(clock::wall, self.node.gossip());
-            self.observer.flush(now, clock::wall, &self.node);
+            self.reporter.follow(clock::wall, self.node.gossip());
+            self.reporter.flush(now, clock::wall, &self.node);
             if self.turn.is_superseded {
-                return self.stop(Stopped::Superseded).await;
+                return self.stop(StopReason::Superseded).await;
             }
             if let Some(why) = self.turn.failed.take() {
-                return self.stop(Stopped::Failed(why)).await;
+                return self.stop(StopReason::Failed(why)).await;
             }
             if self.turn.has_left {
-                self.end(Ending::Leave);
-                self.turn.ending = Ending::Leave;
+                self.end(StopMode::Leave);
+                self.turn.ending = StopMode::Leave;
             }
             if self.turn.departed || self.turn.stop_by.is_some_and(|by| by <= now) {
                 let ending = self.turn.ending;
-                return self.stop(Stopped::Asked(ending)).await;
+                return self.stop(StopReason::Requested(ending)).await;
             }
             if let Some(generation) = self.turn.outdated.filter(|_| self.turn.stop_by.is_none()) {
-                return self.stop(Stopped::Outdated(generation)).await;
+                return self.stop(StopReason::Outdated(generation)).await;
             }
             if is_busy {
                 // The tasks that this turn has woken may be waiting for this thread.
@@ -229,7 +229,7 @@ impl Driver {
     /// Publishes the stuck differences and an incomplete member list for the health check, and stores changed acknowledgements.
     fn follow_replication(&mut self, now: Moment) {
         let gossip = self.node.gossip();
-        let stuck = gossip.stuck().map(|(peer, lasted)| (self.observer.name(&peer), lasted));
+        let stuck = gossip.stuck().map(|(peer, lasted)| (self.reporter.name(&peer), lasted));
         lock(&self.gauges).stuck_peers = stuck.collect();
         let since = lock(&self.gauges).members_partial_since.unwrap_or_else(clock::now);
         lock(&self.gauges).members_partial_since =
@@ -239,11 +239,11 @@ impl Driver {
         }
     }
 
-    async fn stop(mut self, stopped: Stopped) -> Stopped {
+    async fn stop(mut self, stopped: StopReason) -> StopReason {
         if let Some(acknowledged) = &mut self.turn.acknowledged {
             acknowledged.store(self.node.gossip(), &self.storage);
         }
-        self.observer.close(clock::now(), clock::wall(), &self.node);
+        self.reporter.close(clock::now(), clock::wall(), &self.node);
         if let Some((network, _)) = self.network {
             network.shutdown().await;
         }
@@ -303,7 +303,7 @@ impl Driver {
             }
             Woken::Command(Some(command)) => self.command(command),
             // Every handle has been dropped, so no further command can come.
-            Woken::Command(None) => self.end(Ending::Stop),
+            Woken::Command(None) => self.end(StopMode::Stop),
             Woken::Time => {}
         }
     }
@@ -399,16 +399,16 @@ impl Driver {
                 self.announce(now);
             }
             Happening::Moved => {
-                self.observer.tell(clock::wall(), Row::new(Level::Info, "network.changed"), None);
+                self.reporter.tell(clock::wall(), LogEvent::new(Level::Info, "network.changed"), None);
                 self.mapper.iter().for_each(Mapper::on_moved);
                 self.handle(now, Membership::Moved);
             }
             Happening::Disconnected { peer, reason } => {
                 let path = lock(&self.gauges).connections.remove(&peer);
-                let row = Row::new(Level::Debug, "connection.closed")
-                    .with("peer", self.observer.name(&peer))
+                let row = LogEvent::new(Level::Debug, "connection.closed")
+                    .with("peer", self.reporter.name(&peer))
                     .with("reason", reason.to_string());
-                self.observer.tell(clock::wall(), row, None);
+                self.reporter.tell(clock::wall(), row, None);
                 // The relay may have ended it. If the peer has, the relay notices that by its own connection.
                 let reason =
                     if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
@@ -422,9 +422,9 @@ impl Driver {
                 self.handle(now, Membership::DialFailed { peer, why: dial_failure(why) });
             }
             Happening::ListenerFailed(why) => {
-                self.observer.tell(
+                self.reporter.tell(
                     clock::wall(),
-                    Row::new(Level::Warn, "listener.failed").with("why", why),
+                    LogEvent::new(Level::Warn, "listener.failed").with("why", why),
                     None,
                 );
             }
@@ -434,27 +434,27 @@ impl Driver {
                 self.announce(now);
             }
             Happening::Refused { address, peer, why } => {
-                let mut row = Row::new(Level::Warn, "grant.refused").with("why", why.to_string());
+                let mut row = LogEvent::new(Level::Warn, "grant.refused").with("why", why.to_string());
                 if let Some(peer) = peer {
-                    row = row.with("peer", self.observer.name(&peer));
+                    row = row.with("peer", self.reporter.name(&peer));
                 }
                 if let Some(address) = address {
                     row = row.with("address", address.to_string());
                 }
-                self.observer.tell(clock::wall(), row, None);
+                self.reporter.tell(clock::wall(), row, None);
             }
         }
     }
 
     fn log_path(&mut self, event: &'static str, peer: NodeId, path: Path) {
-        let mut row = Row::new(Level::Debug, event).with("peer", self.observer.name(&peer));
+        let mut row = LogEvent::new(Level::Debug, event).with("peer", self.reporter.name(&peer));
         if let Some(address) = path.address {
             row = row.with("address", address.to_string());
         }
         if let Route::Relay(relay) = path.route {
-            row = row.with("relay", self.observer.name(&relay));
+            row = row.with("relay", self.reporter.name(&relay));
         }
-        self.observer.tell(clock::wall(), row.with("dialled", path.dialled), None);
+        self.reporter.tell(clock::wall(), row.with("dialled", path.dialled), None);
     }
 
     fn take_path(&mut self, now: Moment, peer: NodeId, path: Path) {
@@ -543,7 +543,7 @@ impl Driver {
         let now = clock::now();
         match command {
             Command::Recover(gossip, rows) => {
-                rows.into_iter().for_each(|row| self.observer.tell(clock::wall(), row, None));
+                rows.into_iter().for_each(|row| self.reporter.tell(clock::wall(), row, None));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.turn.acknowledged = Some(AcknowledgedClocks::new(self.node.gossip(), now));
                 self.drain();
@@ -563,13 +563,13 @@ impl Driver {
                 self.turn.compactions.push(reply);
                 self.handle(now, Gossip::WriteDown);
             }
-            Command::Look(look) => look(&self.node, &self.observer, now),
-            Command::Tell(row) => self.observer.tell(clock::wall(), row, None),
-            Command::End(ending) => self.end(ending),
+            Command::Query(look) => look(&self.node, &self.reporter, now),
+            Command::Tell(row) => self.reporter.tell(clock::wall(), row, None),
+            Command::Stop(ending) => self.end(ending),
         }
     }
 
-    fn end(&mut self, ending: Ending) {
+    fn end(&mut self, ending: StopMode) {
         if self.turn.stop_by.is_some() {
             return;
         }
@@ -597,10 +597,10 @@ impl Driver {
         }
     }
 
-    fn live(&self) -> Live {
+    fn live(&self) -> ReplicaSummary {
         let replica = self.node.gossip().replica();
         let (clock, state) = (replica.clock_digest(), replica.digest());
-        Live { position: replica.position(), clock, state, keys: replica.len() }
+        ReplicaSummary { position: replica.position(), clock, state, keys: replica.len() }
     }
 
     fn output(&mut self, output: Output) {
@@ -622,7 +622,7 @@ impl Driver {
             }
             Output::Checkpoint { checkpoint, cut } => self.storage.checkpoint(checkpoint, cut),
             Output::Store { serial, members } => {
-                self.observer.learn_names(self.node.membership());
+                self.reporter.learn_names(self.node.membership());
                 match &self.members {
                     Some(writer) => writer.store(serial, members),
                     None => self.node.handle(clock::now(), Membership::Stored { serial }.into()),
@@ -637,7 +637,7 @@ impl Driver {
                 };
                 // The evicted node may have an invite.
                 let ends_invites = notices.iter().any(evicts);
-                self.door.follow(roll.clone());
+                self.authorizer.follow(roll.clone());
                 if ends_invites {
                     self.storage.end_invites();
                     // For whatever keeps an invite in a file.
@@ -688,12 +688,12 @@ impl Driver {
             chinwag_node::Event::Membership(
                 chinwag_membership::Event::Alive { id, name, .. }
                 | chinwag_membership::Event::Stopped { id, name },
-            ) => self.observer.knows(*id, name),
+            ) => self.reporter.knows(*id, name),
             _ => {}
         }
         let wall = clock::wall();
         self.recorder.event(wall, event);
-        self.observer.node_event(clock::now(), wall, event, &self.node);
+        self.reporter.node_event(clock::now(), wall, event, &self.node);
     }
 
     fn send(&mut self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) {

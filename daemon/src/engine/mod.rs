@@ -2,21 +2,25 @@
 //!
 //! A daemon that joins an overlay stops one engine and starts another on the same home, while its API stays.
 
-pub(crate) mod admit;
+pub(crate) mod authorizer;
 pub(crate) mod budgets;
 pub(crate) mod driver;
 pub(crate) mod gauges;
 pub(crate) mod shelf;
 
+pub use driver::StopMode;
+pub(crate) use driver::{Command, ReplicaSummary, StopReason};
+
+use driver::{Driver, Turn};
+
 use crate::config::{Config, Listen, PORT, ProfileName};
 use crate::doctor::span;
-use crate::engine::admit::Door;
-use crate::engine::driver::{Command, Driver, Ending, Stopped, Turn};
+use crate::engine::authorizer::Authorizer;
 use crate::engine::gauges::Gauges;
 use crate::engine::shelf::OverlayShelf;
-use crate::events::EventLog;
+use crate::events::EventSink;
 use crate::events::history::{History, Recorder};
-use crate::events::observe::{Observer, Row};
+use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, Records, Teller};
 use crate::net::nat::{Exposure, Mapper};
 use crate::net::transport::{self, Clocks, Network, NetworkConfig, NetworkError};
@@ -76,7 +80,7 @@ pub(crate) struct Engine {
     /// The overlay's papers; `None` for a node on its own.
     pub(crate) papers: Option<Papers>,
     /// Its admission decisions, and the roll behind them.
-    pub(crate) door: Door,
+    pub(crate) authorizer: Authorizer,
     /// This process life.
     pub(crate) generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
@@ -88,7 +92,7 @@ pub(crate) struct Engine {
     pub(crate) storage: Storage,
     pub(crate) records: RecordStorage,
     commands: mpsc::Sender<Command>,
-    stopped: watch::Receiver<Option<Stopped>>,
+    stopped: watch::Receiver<Option<StopReason>>,
     /// The threads that write and read the disk.
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The door for programs outside the overlay, if it is open.
@@ -97,7 +101,7 @@ pub(crate) struct Engine {
 
 /// Why a request had no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unanswered {
+pub(crate) enum EngineError {
     /// Too many requests wait.
     Busy,
     /// The node is stopping.
@@ -112,7 +116,7 @@ impl Engine {
         config: &Config,
         name: &Name,
         seed: Option<(NodeId, Vec<Address>)>,
-        log: EventLog,
+        log: EventSink,
         history: History,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
@@ -127,17 +131,17 @@ impl Engine {
         let Opened { store, generation } = opened;
         let held = records::open(&home.records_path())?;
 
-        let mut observer = Observer::new(keypair.id(), name.clone(), log.clone(), config.log_private);
+        let mut reporter = Reporter::new(keypair.id(), name.clone(), log.clone(), config.log_private);
         let members = match &papers {
-            Some(papers) => stored_members(home, papers, &mut observer)?,
+            Some(papers) => stored_members(home, papers, &mut reporter)?,
             None => StoredMembers::default(),
         };
         for (path, why) in missing {
-            let row = Row::new(Level::Warn, "store.missing").with("path", path.display().to_string());
-            observer.tell(clock::wall(), row.with("why", why), None);
+            let row = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
+            reporter.tell(clock::wall(), row.with("why", why), None);
         }
         for row in quarantined(&held.bad_rows) {
-            observer.tell(clock::wall(), row, None);
+            reporter.tell(clock::wall(), row, None);
         }
 
         let (report, stored) = mpsc::unbounded_channel();
@@ -157,15 +161,20 @@ impl Engine {
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the door opens when it does";
-                    observer.tell(clock::wall(), Row::new(Level::Info, "door.waits").with("why", why), None);
+                    reporter.tell(
+                        clock::wall(),
+                        LogEvent::new(Level::Info, "door.waits").with("why", why),
+                        None,
+                    );
                 }
                 None
             }
         };
         let verifier = Verifier::default();
-        let door = Door::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
+        let authorizer =
+            Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
         let network = match &papers {
-            Some(_) => Some(listen(home, config, &keypair, &door, served, &verifier).await?),
+            Some(_) => Some(listen(home, config, &keypair, &authorizer, served, &verifier).await?),
             // Without an overlay there are no members that could connect.
             None => None,
         };
@@ -176,7 +185,7 @@ impl Engine {
             let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
             node(config, &keypair, grant, name, generation, recovered, verifier)
         };
-        observer.start(clock::now(), node.membership());
+        reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
         lock(&gauges).exposure =
             Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());
@@ -196,12 +205,12 @@ impl Engine {
             members: papers
                 .as_ref()
                 .map(|papers| MembersWriter::start(home.members_path(), papers.overlay())),
-            door: door.clone(),
+            authorizer: authorizer.clone(),
             stored,
             records: records.clone(),
             records_stored,
             commands: queue,
-            observer,
+            reporter,
             ages: ages_file,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
@@ -217,7 +226,7 @@ impl Engine {
         let engine = Engine {
             keypair,
             papers,
-            door,
+            authorizer,
             generation,
             gauges,
             driving,
@@ -234,7 +243,7 @@ impl Engine {
             engine.seed(peer, addresses);
         }
         if let Err(failure) = engine.recover(store, jobs, build).await {
-            engine.end(Ending::Stop).await;
+            engine.stop(StopMode::Stop).await;
             return Err(failure);
         }
         Ok(engine)
@@ -262,28 +271,28 @@ impl Engine {
     pub(crate) async fn call<I: Into<Input>>(
         &self,
         ask: impl FnOnce(RequestId) -> I + Send + 'static,
-    ) -> Result<Reply, Unanswered> {
-        self.ask(|reply| Command::Call(Box::new(move |request| ask(request).into()), reply)).await
+    ) -> Result<Reply, EngineError> {
+        self.request(|reply| Command::Call(Box::new(move |request| ask(request).into()), reply)).await
     }
 
     /// Sends a command of the driver that has an answer, and waits for it.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command,
-    ) -> Result<T, Unanswered> {
+    ) -> Result<T, EngineError> {
         let (reply, answer) = oneshot::channel();
         self.send(command(reply))?;
-        answer.await.map_err(|_| Unanswered::Stopping)
+        answer.await.map_err(|_| EngineError::Stopping)
     }
 
     /// Looks at the node. `look` runs on the driver's task: it must be quick.
-    pub(crate) async fn look<T: Send + 'static>(
+    pub(crate) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Node, &Observer, Moment) -> T + Send + 'static,
-    ) -> Result<T, Unanswered> {
-        self.ask(|reply| {
-            Command::Look(Box::new(move |node, observer, now| {
-                let _ = reply.send(look(node, observer, now));
+        look: impl FnOnce(&Node, &Reporter, Moment) -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.request(|reply| {
+            Command::Query(Box::new(move |node, reporter, now| {
+                let _ = reply.send(look(node, reporter, now));
             }))
         })
         .await
@@ -306,7 +315,7 @@ impl Engine {
     /// # Errors
     /// Why the disk refuses. The write is retried.
     pub(crate) async fn store_roll(&self) -> Result<(), String> {
-        let is_stored = || self.look(|node, _, _| node.membership().is_stored());
+        let is_stored = || self.query(|node, _, _| node.membership().is_stored());
         while !is_stored().await.map_err(|why| Failure::from(why).message)? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
                 return Err(why);
@@ -343,9 +352,9 @@ impl Engine {
     ///
     /// # Errors
     /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
-    pub(crate) fn is_member(&self) -> Result<(), Failure> {
+    pub(crate) fn check_member(&self) -> Result<(), Failure> {
         let Some(papers) = &self.papers else { return Ok(()) };
-        self.door.check_member(papers)
+        self.authorizer.check_member(papers)
     }
 
     /// What keeps this node from its work: failures, and steps that do not end.
@@ -360,7 +369,7 @@ impl Engine {
             Some(Trouble::new(kind, format!("{what} for {}", span(lasted)), hint).stuck())
         };
         let evicted = self
-            .is_member()
+            .check_member()
             .err()
             .map(|why| Trouble::new("evicted", why.message, why.tries.last().map_or("", String::as_str)));
         let [writing, reading] = self.records.progress();
@@ -391,18 +400,18 @@ impl Engine {
     ///
     /// # Errors
     /// For how long it has not run.
-    pub(crate) fn answers(&self) -> Result<(), Failure> {
+    pub(crate) fn check_responsive(&self) -> Result<(), Failure> {
         let Some(lasted) = self.driving.stuck() else { return Ok(()) };
         let message = format!("the task that owns the node has not run for {}", span(lasted));
         Err(Failure::new(Kind::Timeout, message).hint("restart the daemon, and report this with its log"))
     }
 
     /// Ends the node and returns when the store is closed.
-    pub(crate) async fn end(&self, ending: Ending) -> Stopped {
-        if let Some(door) = &self.open_door {
-            door.close().await;
+    pub(crate) async fn stop(&self, ending: StopMode) -> StopReason {
+        if let Some(authorizer) = &self.open_door {
+            authorizer.close().await;
         }
-        let _ = self.commands.send(Command::End(ending)).await;
+        let _ = self.commands.send(Command::Stop(ending)).await;
         let how = self.stopped().await;
         // The driver has done so already, unless it panicked.
         self.storage.close();
@@ -413,7 +422,7 @@ impl Engine {
     }
 
     /// Becomes `Some` when the node has stopped.
-    pub(crate) fn watch_stopped(&self) -> watch::Receiver<Option<Stopped>> {
+    pub(crate) fn watch_stopped(&self) -> watch::Receiver<Option<StopReason>> {
         self.stopped.clone()
     }
 
@@ -422,23 +431,23 @@ impl Engine {
         self.stopped.borrow().is_some()
     }
 
-    async fn stopped(&self) -> Stopped {
+    async fn stopped(&self) -> StopReason {
         let mut stopped = self.stopped.clone();
         let how = stopped.wait_for(Option::is_some).await.map(|how| how.clone());
-        how.ok().flatten().unwrap_or_else(|| Stopped::Failed("the driver task panicked".into()))
+        how.ok().flatten().unwrap_or_else(|| StopReason::Failed("the driver task panicked".into()))
     }
 
     /// Sends a command of the driver that has no answer.
-    pub(crate) fn send(&self, command: Command) -> Result<(), Unanswered> {
+    pub(crate) fn send(&self, command: Command) -> Result<(), EngineError> {
         self.commands.try_send(command).map_err(|e| match e {
-            mpsc::error::TrySendError::Full(_) => Unanswered::Busy,
-            mpsc::error::TrySendError::Closed(_) => Unanswered::Stopping,
+            mpsc::error::TrySendError::Full(_) => EngineError::Busy,
+            mpsc::error::TrySendError::Closed(_) => EngineError::Stopping,
         })
     }
 }
 
 /// Reads the members file, or creates it at the first start in an overlay.
-fn stored_members(home: &Home, papers: &Papers, observer: &mut Observer) -> Result<StoredMembers, Failure> {
+fn stored_members(home: &Home, papers: &Papers, reporter: &mut Reporter) -> Result<StoredMembers, Failure> {
     let path = home.members_path();
     if let Some(members) = members_file::read(&path, papers.overlay())? {
         return Ok(members);
@@ -446,8 +455,8 @@ fn stored_members(home: &Home, papers: &Papers, observer: &mut Observer) -> Resu
     let is_lost = !path.exists() && home.last_port().is_some();
     if is_lost {
         let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
-        let row = Row::new(Level::Warn, "members.missing").with("path", path.display().to_string());
-        observer.tell(clock::wall(), row.with("why", why), None);
+        let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
+        reporter.tell(clock::wall(), row.with("why", why), None);
     }
     let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
     members_file::write(&path, papers.overlay(), &members).map_err(|e| {
@@ -461,9 +470,9 @@ fn no_thread(error: std::io::Error) -> Failure {
 }
 
 /// One event for each run of rows with the same damage: a lost journal has thousands.
-fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = Row> {
+fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
     bad_rows.chunk_by(BadRow::eq).map(|same| {
-        let row = Row::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
+        let row = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
         row.with("rows", same.len()).with("why", same[0].why.as_str())
     })
 }
@@ -543,7 +552,7 @@ async fn listen(
     home: &Home,
     config: &Config,
     keypair: &Keypair,
-    door: &Door,
+    authorizer: &Authorizer,
     served: Records,
     verifier: &Verifier,
 ) -> Result<(Network, network::Inbox), Failure> {
@@ -560,7 +569,7 @@ async fn listen(
         let network = NetworkConfig {
             keypair: keypair.clone(),
             listen,
-            admission: Arc::new(door.clone()),
+            admission: Arc::new(authorizer.clone()),
             records: served.clone(),
             verifier: verifier.clone(),
             relays: config.relay,

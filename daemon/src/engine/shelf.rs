@@ -6,7 +6,7 @@
 //! read at the first attempt, is read on another thread, and found by the second question. Blobs that were read or
 //! fetched a moment ago are answered from memory.
 
-use crate::engine::driver::Command;
+use crate::engine::Command;
 use crate::net::kad::Shelf;
 use crate::store::dht::RecordReader;
 use chinwag_base::WallTime;

@@ -4,7 +4,7 @@
 //! the latest events on its own, and those from `info` up also in a file with one JSON object a line. The file is never synced,
 //! and the daemon works without it.
 
-use crate::events::listeners::Told;
+use crate::events::bus::EncodedEvent;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;
@@ -38,12 +38,12 @@ pub(super) struct Kept {
     number: u64,
     at_unix_ms: u64,
     level: Level,
-    told: Told,
+    told: EncodedEvent,
 }
 
 impl Backlog {
     /// Keeps an event, encoded as `told`, unless it is at `trace`.
-    pub(super) fn push(&mut self, event: &NodeEvent, told: Told) {
+    pub(super) fn push(&mut self, event: &NodeEvent, told: EncodedEvent) {
         let (queue, bytes_max) = match event.level {
             Level::Trace => return,
             Level::Debug => (&mut self.debug, BACKLOG_DEBUG_BYTES_MAX),
@@ -65,7 +65,7 @@ impl Backlog {
     }
 
     /// The events from `level` up since a time, oldest first.
-    pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<Told> {
+    pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<EncodedEvent> {
         let all = self.lasting.events.iter().chain(&self.debug.events);
         let mut found: Vec<&Kept> =
             all.filter(|kept| kept.level >= level && kept.at_unix_ms >= since.unix_ms()).collect();
@@ -95,7 +95,7 @@ impl BacklogFile {
     pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
         let text = read_bytes(&path).unwrap_or_default();
         let mut backlog = Backlog::default();
-        parse(&text).for_each(|event| backlog.push(&event, Told::of_event(&event)));
+        parse(&text).for_each(|event| backlog.push(&event, EncodedEvent::of_event(&event)));
         let bytes = text.ends_with(b"\n").then_some(text.len());
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }

@@ -1,19 +1,20 @@
 //! The one path of all events, whether a core or a task of the daemon causes them.
 //!
-//! [`EventLog::emit`] counts an event for `/metrics`, writes it to the log ([`crate::events::log`]), keeps it for `chinwag logs`
+//! [`EventSink::emit`] counts an event for `/metrics`, writes it to the log ([`crate::events::log`]), keeps it for `chinwag logs`
 //! ([`backlog`]) and sends it to the clients of `GET /v1/events`. No other file passes a named event to `tracing`.
 
 pub(crate) mod backlog;
-pub(crate) mod effect;
+pub(crate) mod bus;
 pub(crate) mod history;
-pub(crate) mod latest;
-pub(crate) mod listeners;
 pub mod log;
+mod log_event;
 pub(crate) mod names;
-pub(crate) mod observe;
+pub(crate) mod reporter;
 
-use crate::events::listeners::{Listeners, Reader, Told};
-use crate::events::observe::Row;
+pub(crate) use log_event::LogEvent;
+pub(crate) use reporter::Reporter;
+
+use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use backlog::{Backlog, BacklogFile};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
@@ -29,8 +30,8 @@ const WARNINGS_PER_SECOND: u64 = 5;
 
 /// Where a daemon's events go. Clones share everything.
 #[derive(Debug, Clone)]
-pub(crate) struct EventLog {
-    listeners: Listeners,
+pub(crate) struct EventSink {
+    listeners: EventBus,
     state: Arc<Mutex<State>>,
     /// Has a lock of its own, because a disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
@@ -53,24 +54,24 @@ struct Warnings {
     suppressed: u64,
 }
 
-impl EventLog {
+impl EventSink {
     /// Continues the backlog in the file at `path`. A file that is missing or damaged loses only past events.
-    pub(crate) fn open(listeners: Listeners, path: PathBuf) -> Self {
+    pub(crate) fn open(listeners: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
         let state = Arc::new(Mutex::new(State { backlog, ..State::default() }));
-        EventLog { listeners, state, file: Some(Arc::new(Mutex::new(file))) }
+        EventSink { listeners, state, file: Some(Arc::new(Mutex::new(file))) }
     }
 
-    pub(crate) fn listeners(&self) -> &Listeners {
+    pub(crate) fn listeners(&self) -> &EventBus {
         &self.listeners
     }
 
     /// Publishes an event that happens now.
-    pub(crate) fn emit(&self, row: Row) {
+    pub(crate) fn emit(&self, row: LogEvent) {
         self.emit_at(clock::wall(), row);
     }
 
-    pub(crate) fn emit_at(&self, at: WallTime, row: Row) {
+    pub(crate) fn emit_at(&self, at: WallTime, row: LogEvent) {
         self.count(row.name());
         self.publish(at, row);
     }
@@ -81,13 +82,13 @@ impl EventLog {
     }
 
     /// Publishes an event that has been counted.
-    pub(crate) fn publish(&self, at: WallTime, row: Row) {
+    pub(crate) fn publish(&self, at: WallTime, row: LogEvent) {
         let mut state = lock(&self.state);
         let Some(row) = state.limit(at, row) else { return };
         let event = row.into_event(at);
         // Under the lock, so that a new reader finds each event either in the backlog or in its stream.
         if event.level > Level::Trace || self.listeners.has_event_readers(event.level) {
-            let told = Told::of_event(&event);
+            let told = EncodedEvent::of_event(&event);
             self.listeners.tell(event.level, &told);
             state.backlog.push(&event, told);
         }
@@ -96,7 +97,7 @@ impl EventLog {
     }
 
     /// Whether the log or a client reads this level at present. Events of every write or request are built only then.
-    pub(crate) fn is_read(&self, level: Level) -> bool {
+    pub(crate) fn is_enabled(&self, level: Level) -> bool {
         is_logged(level) || self.listeners.has_event_readers(level)
     }
 
@@ -106,7 +107,7 @@ impl EventLog {
     }
 
     /// The events from `level` up: the kept ones since a time, oldest first, and a reader of all later ones.
-    pub(crate) fn read(&self, level: Level, since: Option<WallTime>) -> (Vec<Told>, Reader) {
+    pub(crate) fn read(&self, level: Level, since: Option<WallTime>) -> (Vec<EncodedEvent>, Subscription) {
         let state = lock(&self.state);
         let past = since.map_or_else(Vec::new, |since| state.backlog.since(level, since));
         (past, self.listeners.events(level))
@@ -133,7 +134,7 @@ impl EventLog {
 
 impl State {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
-    fn limit(&mut self, at: WallTime, row: Row) -> Option<Row> {
+    fn limit(&mut self, at: WallTime, row: LogEvent) -> Option<LogEvent> {
         let is_limited = match row.name() {
             // A peer chooses its tags, and how often it changes them.
             "member.tagged" => true,
@@ -195,9 +196,9 @@ fn is_logged(level: Level) -> bool {
 }
 
 #[cfg(test)]
-impl EventLog {
+impl EventSink {
     pub(crate) fn in_memory() -> Self {
-        EventLog { listeners: Listeners::new(1), state: Arc::default(), file: None }
+        EventSink { listeners: EventBus::new(1), state: Arc::default(), file: None }
     }
 
     /// The kept events from `level` up.
@@ -220,10 +221,10 @@ mod tests {
 
     #[test]
     fn a_flood_of_warnings_is_counted_and_not_logged() {
-        let log = EventLog::in_memory();
-        let warn = || Row::new(Level::Warn, "grant.refused");
+        let log = EventSink::in_memory();
+        let warn = || LogEvent::new(Level::Warn, "grant.refused");
         (0..100).for_each(|_| log.emit_at(AT, warn()));
-        (0..20).for_each(|_| log.emit_at(AT, Row::new(Level::Warn, "member.down")));
+        (0..20).for_each(|_| log.emit_at(AT, LogEvent::new(Level::Warn, "member.down")));
         log.emit_at(AT.plus_ms(1_000), warn());
         let events = log.kept(Level::Info);
         assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
@@ -233,18 +234,18 @@ mod tests {
 
     #[test]
     fn a_reader_gets_each_event_of_its_level_once_and_in_order() {
-        let log = EventLog::in_memory();
-        log.emit_at(AT, Row::new(Level::Info, "old"));
+        let log = EventSink::in_memory();
+        log.emit_at(AT, LogEvent::new(Level::Info, "old"));
         for (level, name) in
             [(Level::Debug, "a"), (Level::Warn, "b"), (Level::Trace, "c"), (Level::Debug, "d")]
         {
-            log.emit_at(AT.plus_ms(10), Row::new(level, name));
+            log.emit_at(AT.plus_ms(10), LogEvent::new(level, name));
         }
         assert_eq!(names(log.kept(Level::Trace)), ["old", "a", "b", "d"]);
         let (past, mut later) = log.read(Level::Info, Some(AT.plus_ms(10)));
-        assert_eq!(past.iter().map(Told::subject).collect::<Vec<_>>(), ["b"]);
-        log.emit(Row::new(Level::Debug, "e"));
-        log.emit(Row::new(Level::Info, "f"));
+        assert_eq!(past.iter().map(EncodedEvent::subject).collect::<Vec<_>>(), ["b"]);
+        log.emit(LogEvent::new(Level::Debug, "e"));
+        log.emit(LogEvent::new(Level::Info, "f"));
         assert_eq!(later.try_next().unwrap().unwrap().subject(), "f");
         assert_eq!(later.try_next(), None);
     }
@@ -254,9 +255,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.jsonl");
         let start = |name| {
-            let log = EventLog::open(Listeners::new(1), path.clone());
-            log.emit(Row::new(Level::Info, name));
-            log.emit(Row::new(Level::Debug, "detail"));
+            let log = EventSink::open(EventBus::new(1), path.clone());
+            log.emit(LogEvent::new(Level::Info, name));
+            log.emit(LogEvent::new(Level::Debug, "detail"));
             log.save();
             log.save();
         };
@@ -272,10 +273,12 @@ mod tests {
     fn the_backlog_and_its_file_stay_small_and_keep_the_newest_events() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.jsonl");
-        let log = EventLog::open(Listeners::new(1), path.clone());
+        let log = EventSink::open(EventBus::new(1), path.clone());
         for n in 0..100 {
             log.emit(
-                Row::new(Level::Info, "large").with("n", n).with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
+                LogEvent::new(Level::Info, "large")
+                    .with("n", n)
+                    .with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
             );
             log.save();
             assert!(std::fs::metadata(&path).unwrap().len() <= 2 * BACKLOG_BYTES_MAX as u64);
@@ -284,7 +287,7 @@ mod tests {
             |events: Vec<NodeEvent>| events.iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
         assert_eq!(numbers(log.kept(Level::Info)), (91..100).collect::<Vec<_>>());
         assert_eq!(
-            numbers(EventLog::open(Listeners::new(1), path).kept(Level::Info)),
+            numbers(EventSink::open(EventBus::new(1), path).kept(Level::Info)),
             (91..100).collect::<Vec<_>>()
         );
     }

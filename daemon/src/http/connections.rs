@@ -1,8 +1,8 @@
 //! Connections to the API's socket: whose they are, how many there may be, and for how long a client may stand still.
 
 use super::Refused;
-use crate::events::EventLog;
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
 use axum::Router;
 use axum::http::header;
 use axum::response::IntoResponse;
@@ -25,7 +25,7 @@ use tokio_io_timeout::TimeoutStream;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
 
 /// Serves `router` to the user's own programs and root's until the task is aborted. Connections that are open then stay.
-pub(super) async fn serve(listener: UnixListener, router: Router, log: EventLog) {
+pub(super) async fn serve(listener: UnixListener, router: Router, log: EventSink) {
     let places = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
     let standing = Arc::new(Semaphore::new(API_TURNED_AWAY_MAX));
     let busy = Router::new().fallback(turn_away);
@@ -33,13 +33,13 @@ pub(super) async fn serve(listener: UnixListener, router: Router, log: EventLog)
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                log.emit(Row::new(Level::Warn, "api.unaccepted").with("why", error.to_string()));
+                log.emit(LogEvent::new(Level::Warn, "api.unaccepted").with("why", error.to_string()));
                 sleep(ACCEPT_AGAIN).await;
                 continue;
             }
         };
         if !is_own_user(&stream) {
-            log.emit(Row::new(Level::Warn, "api.refused").with("why", "another user"));
+            log.emit(LogEvent::new(Level::Warn, "api.refused").with("why", "another user"));
             continue;
         }
         let (place, router) = match places.clone().try_acquire_owned() {
@@ -63,7 +63,7 @@ fn is_own_user(stream: &UnixStream) -> bool {
     stream.peer_cred().is_ok_and(|peer| peer.uid() == me || peer.uid() == 0)
 }
 
-async fn converse(stream: UnixStream, router: Router, log: &EventLog) {
+async fn converse(stream: UnixStream, router: Router, log: &EventSink) {
     let mut stream = TimeoutStream::new(stream);
     // A write waits only while the client reads nothing and the socket's buffer is full.
     stream.set_write_timeout(Some(Duration::from_millis(API_UNREAD_MS_MAX)));
@@ -73,7 +73,7 @@ async fn converse(stream: UnixStream, router: Router, log: &EventLog) {
         .max_buf_size(API_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(stream)), TowerToHyperService::new(router));
     if let Err(error) = served.await {
-        log.emit(Row::new(Level::Debug, "api.broken_off").with("why", error.to_string()));
+        log.emit(LogEvent::new(Level::Debug, "api.broken_off").with("why", error.to_string()));
     }
 }
 
@@ -100,7 +100,7 @@ mod tests {
             axum::body::Body::from_stream(blocks)
         };
         let router = Router::new().route("/", get(async || "hello")).route("/endless", get(endless));
-        tokio::spawn(serve(UnixListener::bind(&path).unwrap(), router, EventLog::in_memory()));
+        tokio::spawn(serve(UnixListener::bind(&path).unwrap(), router, EventSink::in_memory()));
         path
     }
 

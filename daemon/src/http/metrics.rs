@@ -3,7 +3,7 @@
 
 use super::{Daemon, Refused};
 use crate::engine::gauges::Gauges;
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use crate::ops::read::{Seen, standings};
 use crate::tasks::health::{self, Trouble};
 use axum::extract::State;
@@ -32,19 +32,19 @@ pub(super) async fn metrics(State(daemon): Daemon) -> Result<Response, Refused> 
     let meter = engine.storage.meter().clone();
     let troubles: Vec<&str> = health::troubles(&daemon).await.iter().map(Trouble::kind).collect();
     let uptime = clock::now().since(daemon.started);
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
         of_process(&mut registry, uptime);
         of_health(&mut registry, &troubles);
-        of_members(&mut registry, node, observer, now);
-        of_state(&mut registry, node, observer, now, &gauges);
+        of_members(&mut registry, node, reporter, now);
+        of_state(&mut registry, node, reporter, now, &gauges);
         meter.register(&mut registry);
-        of_events(&mut registry, observer);
+        of_events(&mut registry, reporter);
         let mut text = String::new();
         encode(&mut text, &registry).map(|()| text)
     };
     let text =
-        engine.look(look).await?.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
+        engine.query(look).await?.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
 }
 
@@ -71,7 +71,7 @@ fn of_health(registry: &mut Registry, troubles: &[&str]) {
     );
 }
 
-fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Moment) {
+fn of_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
     let membership = node.membership();
     let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| Labelled::default());
     for state in ["alive", "suspect", "down", "stopped"] {
@@ -80,7 +80,7 @@ fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Mo
     let standings = standings(node);
     for member in membership.members(now) {
         states.get_or_create(&[("state", member.state.to_string())]).inc();
-        let label = [("member", observer.name(&member.id))];
+        let label = [("member", reporter.name(&member.id))];
         if let Some(operations) = standings.get(&member.id).and_then(|standing| standing.behind) {
             behind.get_or_create(&label).set(operations as f64);
         }
@@ -131,8 +131,8 @@ fn of_members(registry: &mut Registry, node: &Node, observer: &Observer, now: Mo
     registry.register("connections", "Members that are connected", connections);
 }
 
-fn of_state(registry: &mut Registry, node: &Node, observer: &Observer, now: Moment, gauges: &Gauges) {
-    let seen = Seen::look(node, observer, now);
+fn of_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) {
+    let seen = Seen::look(node, reporter, now);
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)));
     };
@@ -178,9 +178,9 @@ fn of_state(registry: &mut Registry, node: &Node, observer: &Observer, now: Mome
     bytes("sent", "What was sent to members", gauges.out_bytes);
 }
 
-fn of_events(registry: &mut Registry, observer: &Observer) {
+fn of_events(registry: &mut Registry, reporter: &Reporter) {
     let events = Family::<[(&str, &str); 1], Counter>::default();
-    for (event, count) in observer.counts() {
+    for (event, count) in reporter.counts() {
         events.get_or_create(&[("event", event)]).inc_by(count);
     }
     registry.register("events", "Events by name, as the log and the API have them", events);

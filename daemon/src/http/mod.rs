@@ -14,7 +14,7 @@ pub(crate) use crate::ops::read::{cell_of, content, page};
 pub(crate) use crate::ops::write::{commit, write_failure};
 pub(crate) use room::Room;
 
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::handle::Shared;
 use crate::ops::{convergence, dht, diff, grants, history, lab, members, overlay, read, store, trace, write};
 use axum::Router;
@@ -145,8 +145,8 @@ async fn members_only(State(daemon): Daemon, request: Request, next: Next) -> Re
 async fn answer(State(daemon): Daemon, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = room::charge(&daemon.answers, next.run(request).await).await;
-    if daemon.log.is_read(Level::Debug) {
-        let row = Row::new(Level::Debug, "api.call").with("call", format!("{method} {}", uri.path()));
+    if daemon.log.is_enabled(Level::Debug) {
+        let row = LogEvent::new(Level::Debug, "api.call").with("call", format!("{method} {}", uri.path()));
         daemon.log.emit(row.with("status", response.status().as_u16()));
     }
     response

@@ -1,11 +1,11 @@
 //! Changes and events as they happen: server-sent events.
 //!
 //! A stream is made frame by frame, when the connection has room for the next one. Changes and events are frames that all
-//! clients share ([`crate::events::listeners`]). So a client that does not read makes the daemon hold a few frames and no more.
+//! clients share ([`crate::events::bus`]). So a client that does not read makes the daemon hold a few frames and no more.
 
 use super::room::held;
 use super::{Daemon, Refused, parse_query};
-use crate::events::listeners::{Missed, Reader, encode};
+use crate::events::bus::{Missed, Subscription, encode};
 use crate::handle::Shared;
 use crate::ops::read::{parse_pattern, shown};
 use axum::body::{Body, Bytes};
@@ -38,7 +38,7 @@ pub(super) async fn watch(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     let after = query.after.or_else(|| header.map(|id| Position(id.to_owned())));
     let here = daemon.listeners.changes();
-    let ready_at = here.place();
+    let ready_at = here.offset();
     let (changes, next) = match after.map(|position| daemon.listeners.changes_after(&position)).transpose()? {
         None => (here, Next::Changes { ready_at: Some(ready_at) }),
         Some(Ok(earlier)) => (earlier, Next::Changes { ready_at: Some(ready_at) }),
@@ -81,7 +81,7 @@ fn missed_text(Missed(missed): Missed) -> String {
 struct Watcher {
     daemon: Arc<Shared>,
     pattern: Pattern,
-    changes: Reader,
+    changes: Subscription,
     next: Next,
 }
 
@@ -103,7 +103,7 @@ impl Watcher {
         let quiet_until = Instant::now() + KEEP_ALIVE;
         loop {
             match &mut self.next {
-                Next::Changes { ready_at: Some(place) } if self.changes.place() >= *place => {
+                Next::Changes { ready_at: Some(place) } if self.changes.offset() >= *place => {
                     self.next = Next::Changes { ready_at: None };
                     return Some(self.ready());
                 }
@@ -119,7 +119,7 @@ impl Watcher {
                 Next::Reset(why) => {
                     let frame = reset(std::mem::take(why));
                     self.changes = self.daemon.listeners.changes();
-                    let changes_to = self.changes.place();
+                    let changes_to = self.changes.offset();
                     self.next =
                         Next::Cells { read: VecDeque::new(), changes_to, after: None, is_last: false };
                     return Some(frame);
@@ -128,7 +128,7 @@ impl Watcher {
                     if let Some(cell) = read.pop_front() {
                         return Some(cell);
                     }
-                    if self.changes.place() < *changes_to
+                    if self.changes.offset() < *changes_to
                         && let Some(told) = self.changes.try_next()
                     {
                         match told {
@@ -141,7 +141,7 @@ impl Watcher {
                         continue;
                     }
                     if *is_last {
-                        self.next = Next::Changes { ready_at: Some(self.changes.place()) };
+                        self.next = Next::Changes { ready_at: Some(self.changes.offset()) };
                         continue;
                     }
                     let after = after.take();
@@ -157,7 +157,7 @@ impl Watcher {
                         }
                     };
                     let read = page.cells.into_iter().map(frame).collect();
-                    let changes_to = self.daemon.listeners.changes().place();
+                    let changes_to = self.daemon.listeners.changes().offset();
                     self.next = Next::Cells { read, changes_to, after: page.last, is_last: page.is_last };
                 }
             }
@@ -165,7 +165,7 @@ impl Watcher {
     }
 
     fn ready(&self) -> Bytes {
-        let position = self.daemon.listeners.position(self.changes.place());
+        let position = self.daemon.listeners.position(self.changes.offset());
         let ready = Ready { name: self.daemon.name.to_string(), position: Some(position.clone()) };
         encode(READY, &ready, Some(&position)).into()
     }
@@ -174,7 +174,7 @@ impl Watcher {
     async fn page(&self, after: Option<String>) -> Option<Page> {
         let engine = self.daemon.running().await.ok()?;
         let (pattern, answers) = (self.pattern.clone(), self.daemon.answers.clone());
-        let page = engine.look(move |node, observer, _| {
+        let page = engine.query(move |node, reporter, _| {
             let mut page = Page { cells: Vec::new(), last: after.clone(), is_last: false };
             let (mut bytes, mut values) = (0, 0);
             let replica = node.gossip().replica();
@@ -188,7 +188,7 @@ impl Watcher {
                 if pattern.matches(key.as_str())
                     && let Some(read) = replica.get(&key)
                 {
-                    let cell = shown(node, &key, &read, false, observer);
+                    let cell = shown(node, &key, &read, false, reporter);
                     let weight = cell.content.bytes();
                     let mut room = None;
                     if weight > API_SMALL_ANSWER_BYTES {

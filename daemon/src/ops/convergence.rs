@@ -1,7 +1,7 @@
 //! Waits until the members hold the same state.
 
-use crate::engine::driver::Command;
-use crate::events::observe::Observer;
+use crate::engine::Command;
+use crate::events::Reporter;
 use crate::http::{Answered, Daemon, Reply, parse_query};
 use axum::extract::State;
 use axum::http::Uri;
@@ -23,9 +23,9 @@ pub(crate) async fn convergence(State(daemon): Daemon, uri: Uri) -> Answered<Con
     let mut pause = Duration::from_millis(2);
     loop {
         let engine = daemon.running().await?;
-        engine.is_member()?;
+        engine.check_member()?;
         engine.send(Command::Input(Input::CompareAll { since }.into()))?;
-        let reply = engine.look(move |node, observer, now| look(node, observer, online, since, now)).await?;
+        let reply = engine.query(move |node, reporter, now| look(node, reporter, online, since, now)).await?;
         if reply.met || reply.after_ms >= timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
             return Ok(Reply(reply));
         }
@@ -35,14 +35,14 @@ pub(crate) async fn convergence(State(daemon): Daemon, uri: Uri) -> Answered<Con
     }
 }
 
-fn look(node: &Node, observer: &Observer, online: bool, since: Moment, now: Moment) -> Convergence {
+fn look(node: &Node, reporter: &Reporter, online: bool, since: Moment, now: Moment) -> Convergence {
     let (met, differing, missing) = match node.gossip().convergence_since(since) {
         Known::All => (true, Vec::new(), Vec::new()),
         Known::Online { missing } => (online, Vec::new(), missing),
         Known::Differing { differing, missing } => (false, differing, missing),
     };
     let names = |ids: &[NodeId]| {
-        let mut names: Vec<String> = ids.iter().map(|id| observer.name(id)).collect();
+        let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
         names.sort();
         names
     };

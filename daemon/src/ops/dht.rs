@@ -1,8 +1,8 @@
 //! Records of the DHT: put, get, find, and what is held here.
 
 use super::read::{content, nearest, parse_key};
-use crate::engine::{Engine, Unanswered};
-use crate::events::observe::Observer;
+use crate::engine::{Engine, EngineError};
+use crate::events::Reporter;
 use crate::http::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
 use axum::extract::State;
 use axum::http::{Uri, header};
@@ -63,10 +63,10 @@ pub(crate) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWrit
 /// The names of members that could not be asked. While the member list is incomplete, no miss is definite.
 fn unasked_names(
     node: &chinwag_node::Node,
-    observer: &Observer,
+    reporter: &Reporter,
     members: impl Iterator<Item = chinwag_base::NodeId>,
 ) -> Vec<String> {
-    let mut names: Vec<String> = members.map(|member| observer.name(&member)).collect();
+    let mut names: Vec<String> = members.map(|member| reporter.name(&member)).collect();
     names.sort();
     if !node.membership().knows_all_members() {
         names.push("members that this daemon doesn't know yet".to_owned());
@@ -92,9 +92,9 @@ pub(crate) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri)
         return Err(missing(&engine, &key).await?.into());
     };
     let content = engine
-        .look(move |_, observer, _| {
+        .query(move |_, reporter, _| {
             // The member that has signed a value is its author, whatever its dot says.
-            let author = |dot: &Dot| observer.name(&cell.author(dot).unwrap_or(dot.replica.node));
+            let author = |dot: &Dot| reporter.name(&cell.author(dot).unwrap_or(dot.replica.node));
             content(&read, query.siblings, &author)
         })
         .await?;
@@ -194,13 +194,13 @@ pub(crate) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtReco
     let after = query.after.as_deref().map(parse_place).transpose()?;
     let prefix = query.prefix.unwrap_or_default();
     let engine = daemon.running().await?;
-    Ok(Reply(engine.look(move |node, observer, _| page(node, observer, after, &prefix, limit)).await?))
+    Ok(Reply(engine.query(move |node, reporter, _| page(node, reporter, after, &prefix, limit)).await?))
 }
 
 /// Looks at so many rows that the driver's task is not held up, and no more.
-fn page(node: &Node, observer: &Observer, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
+fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
     let me = node.membership().me();
-    let unasked = unasked_names(node, observer, node.dht().absent_holders());
+    let unasked = unasked_names(node, reporter, node.dht().absent_holders());
     let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
     for (looked_at, (id, held, _)) in node.dht().store().after(after).enumerate() {
         if looked_at == SCAN_RECORDS_MAX || page.records.len() == limit {
@@ -209,7 +209,7 @@ fn page(node: &Node, observer: &Observer, after: Option<Id>, prefix: &str, limit
         page.next = Some(id.to_string());
         if name(&held.key).starts_with(prefix) {
             let rank = node.dht().owners_of(&held.key).iter().position(|owner| *owner == me);
-            page.records.push(row(held, rank, observer));
+            page.records.push(row(held, rank, reporter));
         }
     }
     page.next = None;
@@ -223,7 +223,7 @@ fn name(key: &RecordKey) -> String {
     }
 }
 
-fn row(held: &Held, rank: Option<usize>, observer: &Observer) -> DhtRow {
+fn row(held: &Held, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
     let (kind, bytes) = match &held.body {
         Body::Blob { len } => (DhtKind::Blob, *len as usize),
         Body::Cell(cell) => {
@@ -247,7 +247,7 @@ fn row(held: &Held, rank: Option<usize>, observer: &Observer) -> DhtRow {
         bytes: bytes as u64,
         rank: rank.map(|rank| rank as u64),
         expires_unix_ms: held.expires.map(WallTime::unix_ms),
-        publisher: observer.name(&held.publisher),
+        publisher: reporter.name(&held.publisher),
     }
 }
 
@@ -256,7 +256,7 @@ pub(crate) async fn ask_owners(
     engine: &Engine,
     ask: Ask,
     timeout: Duration,
-) -> Result<chinwag_dht::Reply, Unanswered> {
+) -> Result<chinwag_dht::Reply, EngineError> {
     let until = clock::now() + timeout;
     let ask = move |request| chinwag_dht::Input::Ask { request, ask, until };
     let Answer::Dht(reply) = engine.call(ask).await? else { unreachable!("the DHT has one reply") };
@@ -287,10 +287,10 @@ impl Told {
         let took_ms = clock::now().since(begun).as_secs_f64() * 1_000.0;
         let wanted = key.clone();
         let (trace, unasked, owners) = engine
-            .look(move |node, observer, _| {
+            .query(move |node, reporter, _| {
                 let owners = node.dht().owners_of(&wanted).len();
-                let unasked = unasked_names(node, observer, unasked.into_iter());
-                (trace.iter().map(|a| asked(a, owners, observer)).collect(), unasked, owners)
+                let unasked = unasked_names(node, reporter, unasked.into_iter());
+                (trace.iter().map(|a| asked(a, owners, reporter)).collect(), unasked, owners)
             })
             .await?;
         Ok(Told { key, result, trace, unasked, owners, took_ms })
@@ -321,7 +321,7 @@ impl Told {
     }
 }
 
-fn asked(asked: &Asked, owners: usize, observer: &Observer) -> DhtAsked {
+fn asked(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtAsked {
     let verdict = match &asked.verdict {
         Verdict::Waiting => DhtVerdict::Waiting,
         Verdict::Late => DhtVerdict::Late,
@@ -335,7 +335,7 @@ fn asked(asked: &Asked, owners: usize, observer: &Observer) -> DhtAsked {
     };
     let micros = |duration: Duration| duration.as_micros() as u64;
     DhtAsked {
-        name: observer.name(&asked.node),
+        name: reporter.name(&asked.node),
         id: asked.node,
         rank: asked.rank as u64,
         owner: asked.rank < owners,
@@ -389,7 +389,7 @@ fn no_such(key: &RecordKey) -> Failure {
 /// No such cell, with a similar key of those on this daemon.
 async fn missing(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
     let keys: Vec<Key> = engine
-        .look(|node, _, _| {
+        .query(|node, _, _| {
             let held = node.dht().store().after(None).take(SCAN_RECORDS_MAX);
             let live = held.filter(|(_, held, _)| !held.is_tombstone());
             live.filter_map(|(_, held, _)| match &held.key {

@@ -1,7 +1,7 @@
 //! The writes that a member and this daemon lack of each other.
 
 use super::members::meant;
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use crate::http::{Answered, Daemon, Reply, Segment};
 use axum::extract::State;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
@@ -12,8 +12,8 @@ use chinwag_node::Node;
 const KEYS_MAX: usize = 1_000;
 
 pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answered<Diff> {
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
-        let member = meant(node, observer, now, &name)?;
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let member = meant(node, reporter, now, &name)?;
         if member.id == node.membership().me() {
             return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name))
                 .hint("chinwag diff NAME    compares it with another member"));
@@ -22,7 +22,7 @@ pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answe
         let more_keys = found.keys.len().saturating_sub(KEYS_MAX) as u64;
         let keys = found.keys.iter().take(KEYS_MAX);
         let writers = found.we_lack.iter().map(|(id, writes)| DiffWriter {
-            name: observer.name(id),
+            name: reporter.name(id),
             id: *id,
             writes: *writes,
         });
@@ -42,7 +42,7 @@ pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answe
             state: member.state,
         })
     };
-    Ok(Reply(daemon.running().await?.look(look).await??))
+    Ok(Reply(daemon.running().await?.query(look).await??))
 }
 
 /// A peer's clock is remembered as long as it is connected.

@@ -1,10 +1,10 @@
 //! Evicting members, and giving them other grants.
 
 use super::members::{Named, named};
+use crate::engine::Command;
 use crate::engine::Engine;
-use crate::engine::driver::Command;
+use crate::events::Reporter;
 use crate::events::names;
-use crate::events::observe::Observer;
 use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::admission::Admission;
 use crate::store::home::Papers;
@@ -34,24 +34,24 @@ fn papers(engine: &Engine) -> Result<&Papers, Failure> {
 
 /// All members and former members, with the grants that they show.
 async fn shown(engine: &Engine) -> Result<Vec<(Name, Grant)>, Failure> {
-    let look = |node: &Node, _: &Observer, _| {
+    let look = |node: &Node, _: &Reporter, _| {
         let records = node.membership().records().chain(node.membership().former_records());
         records.map(|record| (record.statement().name.clone(), record.grant().clone())).collect()
     };
-    Ok(engine.look(look).await?)
+    Ok(engine.query(look).await?)
 }
 
 /// The member that a client names, or a former one.
 async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
     match named(engine, member.clone(), command).await {
         Err(failure) if failure.kind == Kind::NoSuchMember => {
-            let look = |node: &Node, _: &Observer, _| {
+            let look = |node: &Node, _: &Reporter, _| {
                 let former = node.membership().former_records();
                 former.map(|record| (record.id(), record.statement().name.to_string())).collect::<Vec<_>>()
             };
-            let members = engine.look(look).await?.into_iter();
+            let members = engine.query(look).await?.into_iter();
             // The root's word also counts for a node that others have evicted, and makes this node an admin.
-            let roll = engine.door.roll();
+            let roll = engine.authorizer.roll();
             let evicted = roll.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
             let absent: BTreeMap<NodeId, String> =
                 members.chain(evicted).filter(|(_, name)| *name == member).collect();
@@ -66,7 +66,7 @@ async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, F
 pub(crate) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
     let engine = daemon.running().await?;
     papers(&engine)?;
-    let (members, roll) = (shown(&engine).await?, engine.door.roll());
+    let (members, roll) = (shown(&engine).await?, engine.authorizer.roll());
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
         Some((name, _)) => name.to_string(),
@@ -128,7 +128,7 @@ pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
     let engine = daemon.member().await?;
     let overlay = papers(&engine)?;
     let Named { name, id } = find(&engine, request.member.clone(), "grant").await?;
-    let (members, mut roll, now) = (shown(&engine).await?, engine.door.roll(), clock::wall());
+    let (members, mut roll, now) = (shown(&engine).await?, engine.authorizer.roll(), clock::wall());
     let shown = members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == id);
     let Some((shown, before)) = shown.and_then(|shown| Some((shown, current(&roll, shown, now)?.clone())))
     else {
@@ -137,7 +137,7 @@ pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
             .into());
     };
     let (role, until) = changed_terms(&name, &before, &request, now)?;
-    let grant = engine.door.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
+    let grant = engine.authorizer.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
     let mut notices = vec![Arc::new(Notice::Grant(grant.clone()))];
     // The member will show the new grant. The others still need the old one if it lasts longer, or was one to write.
     if !includes(&grant, shown) {
@@ -153,7 +153,7 @@ pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
     }
     engine.send(Command::Input(Input::Notices(notices).into()))?;
     let by = engine.keypair.id();
-    let by = engine.look(move |_, observer, _| observer.name(&by)).await?;
+    let by = engine.query(move |_, reporter, _| reporter.name(&by)).await?;
     Ok(Reply(row(name, &grant, by)))
 }
 
@@ -196,7 +196,7 @@ pub(crate) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
 }
 
 fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
-    let role = engine.door.grant().role();
+    let role = engine.authorizer.grant().role();
     let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
     match why {
         GrantError::TooDeep => failure.because(why.to_string()),
@@ -214,7 +214,7 @@ pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
     }
     let root = root.map(|code| parse_root(&code, overlay)).transpose()?;
     if root.is_none() {
-        engine.is_member()?;
+        engine.check_member()?;
     }
     let members = shown(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
@@ -225,14 +225,14 @@ pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
         engine.send(Command::Input(Input::Notices(notices).into()))?;
     }
     let (informed, connected) = loop {
-        let look = move |node: &Node, _: &Observer, _| {
+        let look = move |node: &Node, _: &Reporter, _| {
             let membership = node.membership();
             let peers = membership.connected().filter(|peer| *peer != id);
             peers.fold((0, 0), |(informed, all), peer| {
                 (informed + usize::from(membership.informed().contains(&peer)), all + 1)
             })
         };
-        let (informed, connected) = engine.look(look).await?;
+        let (informed, connected) = engine.query(look).await?;
         if dry_run || informed == connected || began.elapsed() > INFORMED_WITHIN {
             break (informed, connected);
         }
@@ -275,7 +275,7 @@ fn signed(
     readmit: &[NodeId],
 ) -> Result<(Vec<Arc<Notice>>, Vec<Renewed>), Failure> {
     let (now, me) = (clock::wall(), &engine.keypair);
-    let own = engine.door.grant();
+    let own = engine.authorizer.grant();
     let known = members.iter().find(|(_, grant)| grant.node() == id);
     let label = known.map_or_else(
         || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
@@ -288,7 +288,7 @@ fn signed(
             not_admin(engine, overlay, why).hint(with_code)
         })?,
     };
-    let before = engine.door.roll();
+    let before = engine.authorizer.roll();
     let mut after = before.clone();
     let eviction = Arc::new(Notice::Eviction(eviction));
     after

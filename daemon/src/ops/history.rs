@@ -1,6 +1,6 @@
 //! The recorded states of the members, and the latest changes.
 
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use crate::http::{Answered, Daemon, Reply, parse_query};
 use axum::extract::State;
 use axum::http::Uri;
@@ -29,16 +29,16 @@ pub(crate) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History
         };
         (ring.members().collect::<Vec<NodeId>>(), whole)
     };
-    let named = move |_: &Node, observer: &Observer, _: Moment| {
-        ids.iter().map(|id| HistoryMember { name: observer.name(id), id: *id }).collect()
+    let named = move |_: &Node, reporter: &Reporter, _: Moment| {
+        ids.iter().map(|id| HistoryMember { name: reporter.name(id), id: *id }).collect()
     };
-    whole.members = engine.look(named).await?;
+    whole.members = engine.query(named).await?;
     Ok(Reply(History::Whole(whole)))
 }
 
 pub(crate) async fn writes(State(daemon): Daemon, uri: Uri) -> Answered<Writes> {
     let query: WritesQuery = parse_query(&uri)?;
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
-    let look = move |node: &Node, observer: &Observer, _| observer.latest(limit, node);
-    Ok(Reply(daemon.running().await?.look(look).await?))
+    let look = move |node: &Node, reporter: &Reporter, _| reporter.latest(limit, node);
+    Ok(Reply(daemon.running().await?.query(look).await?))
 }

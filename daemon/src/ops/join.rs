@@ -1,8 +1,8 @@
 //! Joining an overlay: redeems an invite and keeps the grant.
 
 use crate::config::{JoinBy, parse_invite};
-use crate::events::EventLog;
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{DialFailure, RedeemError, Redeemed, identify, redeem};
 use crate::store::home::{Home, Papers};
@@ -31,7 +31,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub(crate) async fn enter(
     home: &Home,
     join: &JoinBy,
-    log: &EventLog,
+    log: &EventSink,
 ) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
     if let Some(papers) = home.papers()? {
         return match join {
@@ -54,8 +54,8 @@ pub(crate) async fn enter(
     Ok(Some((inviter, invite.addresses)))
 }
 
-async fn wait_for_invite(path: &Path, log: &EventLog) -> Result<Invite, Failure> {
-    log.emit(Row::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
+async fn wait_for_invite(path: &Path, log: &EventSink) -> Result<Invite, Failure> {
+    log.emit(LogEvent::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
     loop {
         match text_file::read(path) {
             // Without a last newline, the file is complete if it parses: an invite has a checksum.

@@ -11,7 +11,7 @@ use std::time::Duration;
 const FORCE: &str = "to leave without a hand-over: chinwag leave --force";
 
 /// Hands over and leaves, within `timeout` if there is one. After a success the driver ends with
-/// [`Ending::Leave`](crate::Ending::Leave).
+/// [`StopMode::Leave`](crate::StopMode::Leave).
 ///
 /// # Errors
 /// If the daemon has no overlay, or the hand-over fails without `force`. The daemon goes on then.
@@ -25,15 +25,15 @@ pub(crate) async fn leave(
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
     // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
-    if !force && engine.door.roll().leave(&engine.keypair.id()).is_none() {
-        engine.is_member().map_err(|excluded| excluded.hint(FORCE))?;
+    if !force && engine.authorizer.roll().leave(&engine.keypair.id()).is_none() {
+        engine.check_member().map_err(|excluded| excluded.hint(FORCE))?;
     }
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
     else {
         unreachable!("`Leave` is answered by `Left`")
     };
-    let Left { is_confirmed, lost } = result.map_err(|error| match (engine.is_member(), error) {
+    let Left { is_confirmed, lost } = result.map_err(|error| match (engine.check_member(), error) {
         (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE),
         (_, error) => failure(error, &papers.name),
     })?;
@@ -57,7 +57,7 @@ pub(crate) async fn hand_over(engine: &Engine) -> Result<HandOver, Failure> {
         let SoleCopies { writes, records } = node.sole_copies();
         HandOver { writes, records, is_last_admin }
     };
-    Ok(engine.look(look).await?)
+    Ok(engine.query(look).await?)
 }
 
 fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {

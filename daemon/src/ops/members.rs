@@ -2,9 +2,9 @@
 
 use super::read::standings;
 use crate::doctor::span;
-use crate::engine::{Engine, Unanswered};
+use crate::engine::{Engine, EngineError};
+use crate::events::Reporter;
 use crate::events::names;
-use crate::events::observe::Observer;
 use crate::http::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::net::transport::Path;
 use axum::extract::State;
@@ -24,16 +24,16 @@ pub(crate) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members
     let MembersQuery { all } = parse_query(&uri)?;
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let standings = standings(node);
-        let shown = |m| member(node, observer, &standings, &connections, m);
+        let shown = |m| member(node, reporter, &standings, &connections, m);
         let mut members: Vec<Member> = node.membership().members(now).map(shown).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
-        let problems = silence(node, observer, now).into_iter().collect();
+        let problems = silence(node, reporter, now).into_iter().collect();
         let former = if all { former(node.membership()) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
-    Ok(Reply(engine.look(look).await?))
+    Ok(Reply(engine.query(look).await?))
 }
 
 /// The nodes that a notice has removed, and the former members that are out without one of their own.
@@ -65,7 +65,7 @@ fn former(membership: &chinwag_membership::Membership) -> Vec<FormerMember> {
 }
 
 /// What follows from the silence of all members on other machines: whether this one is offline.
-pub(crate) fn silence(node: &Node, observer: &Observer, now: Moment) -> Option<Problem> {
+pub(crate) fn silence(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
     let Isolation { silent, is_offline, missed, first } = node.membership().isolation(now)?;
     let silent = span(silent);
     let (kind, message) = match (is_offline, missed) {
@@ -73,7 +73,7 @@ pub(crate) fn silence(node: &Node, observer: &Observer, now: Moment) -> Option<P
             (OFFLINE, format!("this machine seems to be offline: no member has answered for {silent}"))
         }
         (false, 1) => {
-            let name = observer.name(&first);
+            let name = reporter.name(&first);
             (SILENT, format!("{name} has not answered for {silent}: it is down, or this machine is offline"))
         }
         (false, n) => {
@@ -91,7 +91,7 @@ const SILENT: &str = "silent";
 
 fn member(
     node: &Node,
-    observer: &Observer,
+    reporter: &Reporter,
     standings: &BTreeMap<NodeId, PeerView>,
     connections: &BTreeMap<NodeId, Path>,
     mut m: chinwag_membership::Member,
@@ -112,10 +112,10 @@ fn member(
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),
         Some(Route::Near | Route::Internet) => (Some(Via::Direct), None),
-        Some(Route::Relay(relay)) => (Some(Via::Relay), Some(observer.name(&relay))),
+        Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
     };
     Member {
-        name: observer.name(&m.id),
+        name: reporter.name(&m.id),
         id: m.id,
         is_self,
         state: state(m.state),
@@ -140,7 +140,7 @@ fn member(
         tags: m.tags,
         rto_ms: observed.then_some(m.rto.as_secs_f64() * 1_000.0),
         stall_ms: Some(m.stall_mean.as_millis() as u64),
-        suspected_by: m.suspected_by.iter().map(|id| observer.name(id)).collect(),
+        suspected_by: m.suspected_by.iter().map(|id| reporter.name(id)).collect(),
         down_in_ms: m.down_in.map(|d| d.as_millis() as u64),
     }
 }
@@ -167,8 +167,8 @@ pub(crate) const fn state(state: Standing) -> MemberState {
 pub(crate) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> Answered<Explained> {
     let engine = daemon.running().await?;
     let connections = engine.gauges().connections;
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
-        let id = meant(node, observer, now, &name)
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let id = meant(node, reporter, now, &name)
             .map_err(|failure| {
                 match former(node.membership()).into_iter().rfind(|former| former.name == name) {
                     Some(former) => Failure::new(
@@ -180,26 +180,26 @@ pub(crate) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> An
                 }
             })?
             .id;
-        let shown = |m| member(node, observer, &standings(node), &connections, m);
+        let shown = |m| member(node, reporter, &standings(node), &connections, m);
         let member = node.membership().member(now, &id).map(shown);
         let member = member.expect("a member, because its id was found in this view");
-        Ok::<_, Failure>(explained(node, observer, now, member))
+        Ok::<_, Failure>(explained(node, reporter, now, member))
     };
-    Ok(Reply(engine.look(look).await??))
+    Ok(Reply(engine.query(look).await??))
 }
 
 /// The member that a client means by `typed`; see [`names::find`].
 pub(crate) fn meant(
     node: &Node,
-    observer: &Observer,
+    reporter: &Reporter,
     now: Moment,
     typed: &str,
 ) -> Result<ReachMember, Failure> {
     let members: Vec<(NodeId, String)> =
-        node.membership().members(now).map(|m| (m.id, observer.name(&m.id))).collect();
+        node.membership().members(now).map(|m| (m.id, reporter.name(&m.id))).collect();
     let id = names::find(&members, typed)?;
     let found = node.membership().member(now, &id).expect("a member, because its id came from this view");
-    Ok(ReachMember { name: observer.name(&id), id, state: state(found.state) })
+    Ok(ReachMember { name: reporter.name(&id), id, state: state(found.state) })
 }
 
 /// A node that a client has named.
@@ -214,7 +214,7 @@ pub(crate) struct Named {
 /// If there is none, or its name isn't whole.
 pub(crate) async fn named(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
     let typed = member.clone();
-    let found = engine.look(move |node, observer, now| meant(node, observer, now, &typed)).await?;
+    let found = engine.query(move |node, reporter, now| meant(node, reporter, now, &typed)).await?;
     match (found, member.parse::<NodeId>()) {
         (Ok(found), _) if is_prefix(&member, &found.name) => {
             let message =
@@ -239,14 +239,14 @@ pub(crate) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
     let Answer::Membership(chinwag_membership::Reply::Reached(reached)) = engine.call(ask).await? else {
         unreachable!("`Reach` is answered by `Reached`")
     };
-    let reached = reached.ok_or(Unanswered::Busy)?;
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
+    let reached = reached.ok_or(EngineError::Busy)?;
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let me = node.membership().me();
         let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
         let (mut missing, mut down) = (Vec::new(), Vec::new());
         for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
             let shown =
-                ReachMember { name: observer.name(&member.id), id: member.id, state: state(member.state) };
+                ReachMember { name: reporter.name(&member.id), id: member.id, state: state(member.state) };
             match member.state {
                 _ if reached.asked.contains(&member.id) => missing.push(shown),
                 Standing::Down | Standing::Stopped => down.push(shown),
@@ -260,18 +260,18 @@ pub(crate) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
         let is_meant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
         let answers = reached.reports.into_iter().map(|(mut report, after)| {
             report.unheard.retain(|unheard| is_meant(&unheard.id));
-            answer(observer, report, after)
+            answer(reporter, report, after)
         });
         let mut answers: Vec<ReachAnswer> = answers.collect();
         answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
         Reach { after_ms: reached.after.as_secs_f64() * 1_000.0, answers, missing, down }
     };
-    Ok(Reply(engine.look(look).await?))
+    Ok(Reply(engine.query(look).await?))
 }
 
-fn answer(observer: &Observer, report: Report, after: Duration) -> ReachAnswer {
+fn answer(reporter: &Reporter, report: Report, after: Duration) -> ReachAnswer {
     let unheard = report.unheard.into_iter().map(|unheard| Unheard {
-        name: observer.name(&unheard.id),
+        name: reporter.name(&unheard.id),
         id: unheard.id,
         why: match unheard.why {
             chinwag_membership::Hindrance::Silent => Hindrance::Silent,
@@ -280,7 +280,7 @@ fn answer(observer: &Observer, report: Report, after: Duration) -> ReachAnswer {
         },
     });
     ReachAnswer {
-        name: observer.name(&report.by),
+        name: reporter.name(&report.by),
         id: report.by,
         after_ms: after.as_secs_f64() * 1_000.0,
         hears: report.heard,
@@ -289,19 +289,19 @@ fn answer(observer: &Observer, report: Report, after: Duration) -> ReachAnswer {
     }
 }
 
-fn explained(node: &Node, observer: &Observer, now: Moment, member: Member) -> Explained {
+fn explained(node: &Node, reporter: &Reporter, now: Moment, member: Member) -> Explained {
     let membership = node.membership();
-    let evidence = membership.evidence(&member.id).map(|noted| clue(observer, now, noted)).collect();
+    let evidence = membership.evidence(&member.id).map(|noted| clue(reporter, now, noted)).collect();
     // A member on this machine answers without a network.
     let is_here = address::is_here(&member.addresses, &membership.record().statement().addresses);
-    let problems = silence(node, observer, now).filter(|_| !is_here).into_iter().collect();
+    let problems = silence(node, reporter, now).filter(|_| !is_here).into_iter().collect();
     Explained { phi_down: membership.phi_down(), problems, evidence, member }
 }
 
-fn clue(observer: &Observer, now: Moment, noted: &Noted) -> Clue {
+fn clue(reporter: &Reporter, now: Moment, noted: &Noted) -> Clue {
     let ago = |moment: Moment| now.since(moment).as_millis() as u64;
     let what = match &noted.evidence {
-        Evidence::Unanswered { rto } => ClueKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
+        Evidence::EngineError { rto } => ClueKind::EngineError { rto_ms: rto.as_secs_f64() * 1_000.0 },
         Evidence::Broken => ClueKind::Broken,
         Evidence::NotReached(why) => ClueKind::NotReached {
             why: match why {
@@ -312,9 +312,9 @@ fn clue(observer: &Observer, now: Moment, noted: &Noted) -> Clue {
             }
             .to_owned(),
         },
-        Evidence::Asked(ids) => ClueKind::Asked { members: ids.iter().map(|id| observer.name(id)).collect() },
+        Evidence::Asked(ids) => ClueKind::Asked { members: ids.iter().map(|id| reporter.name(id)).collect() },
         Evidence::Found { by, found } => ClueKind::Found {
-            by: observer.name(by),
+            by: reporter.name(by),
             found: match found {
                 Found::Life => "life",
                 Found::Silent => "silent",
@@ -322,9 +322,9 @@ fn clue(observer: &Observer, now: Moment, noted: &Noted) -> Clue {
             }
             .to_owned(),
         },
-        Evidence::Told { by, phi } => ClueKind::Told { by: observer.name(by), phi: *phi },
+        Evidence::Told { by, phi } => ClueKind::Told { by: reporter.name(by), phi: *phi },
         Evidence::Accused { state: of, by, phi } => {
-            ClueKind::Accused { state: state(*of), by: observer.name(by), phi: *phi }
+            ClueKind::Accused { state: state(*of), by: reporter.name(by), phi: *phi }
         }
         Evidence::GivenUp { silent } => ClueKind::GivenUp { silent_ms: silent.as_millis() as u64 },
         Evidence::Voided => ClueKind::Voided,

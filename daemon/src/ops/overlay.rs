@@ -2,9 +2,9 @@
 
 use super::grants::check_end;
 use super::read::{overlay, seen};
-use crate::engine::driver::{Ending, Stopped};
-use crate::events::observe::Observer;
-use crate::handle::{OwnStore, Shared};
+use crate::engine::{StopMode, StopReason};
+use crate::events::Reporter;
+use crate::handle::{ExistingStore, Shared};
 use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::Redeemed;
 use crate::net::transport::admission::Admission;
@@ -37,7 +37,7 @@ pub(crate) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitRepl
     let request: InitRequest = parse(&body)?;
     let _alone = daemon.entering.lock().await;
     let (papers, root) = daemon.home.found(request.name, request.keep_root, clock::entropy)?;
-    daemon.restart(&papers, None, OwnStore::Keep).await?;
+    daemon.restart(&papers, None, ExistingStore::Keep).await?;
     Ok(Reply(InitReply {
         overlay: Overlay { name: papers.name.clone(), id: papers.overlay() },
         name: daemon.name.to_string(),
@@ -57,11 +57,11 @@ pub(crate) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
     let invite = make_invite(&daemon, uses, life, offer).await?;
     let overlay = overlay(&*daemon.running().await?)
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "the daemon has left the overlay meanwhile"))?;
-    let look = |node: &Node, observer: &Observer, now| {
+    let look = |node: &Node, reporter: &Reporter, now| {
         let admins = node.membership().members(now).filter(|m| m.state.is_present() && m.role == Role::Admin);
-        admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| observer.name(&m.id)).collect()
+        admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| reporter.name(&m.id)).collect()
     };
-    let open_admins = daemon.running().await?.look(look).await?;
+    let open_admins = daemon.running().await?.query(look).await?;
     Ok(Reply(InviteReply {
         token: invite.to_string(),
         overlay,
@@ -98,20 +98,20 @@ pub(crate) async fn make_invite(
             .hint("chinwag init NAME    makes one")
             .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
     })?;
-    engine.is_member()?;
-    let own = engine.door.grant().role();
+    engine.check_member()?;
+    let own = engine.authorizer.grant().role();
     if own != Role::Admin {
         return Err(Failure::new(Kind::NotAdmin, format!("this node's role in {} is {own}", papers.name))
             .because("only an admin can invite")
             .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
     }
     // This node and its invitee would take each other for the whole overlay.
-    if !engine.look(|node, _, _| node.membership().knows_all_members()).await? {
+    if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
         return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
             .hint("start another member, which sends the list")
             .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
     }
-    if !engine.door.roll().has_capacity() {
+    if !engine.authorizer.roll().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", papers.name))
             .because("it has stored so many removals that those of further members might not fit")
             .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
@@ -156,7 +156,7 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
         if !invite.is_to(papers.overlay()) {
             return Err(is_foreign(&daemon.home, papers, &invite).into());
         }
-        if engine.is_member().is_err() {
+        if engine.check_member().is_err() {
             return rejoin(&daemon, papers, invite, within, started).await;
         }
         // A member already, which may have lost its way: the invite has the address of another one.
@@ -170,7 +170,7 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
         engine.seed(inviter, invite.addresses.clone());
         let met = joined(&daemon, inviter, invite.addresses.first().copied(), started).await;
         // The inviter may have told it that it is evicted.
-        if met.is_err() && engine.is_member().is_err() {
+        if met.is_err() && engine.check_member().is_err() {
             return rejoin(&daemon, papers, invite, within, started).await;
         }
         return met;
@@ -180,7 +180,7 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
         ask(&daemon.home.keypair(clock::entropy)?, &invite, within).await?;
     // Clients may have written while the inviter was asked.
     refuse_keys(&daemon, request.leave_keys).await?;
-    let store = if request.leave_keys { OwnStore::SetAside } else { OwnStore::Keep };
+    let store = if request.leave_keys { ExistingStore::SetAside } else { ExistingStore::Keep };
     let papers = Papers { name: invite.overlay_name.clone(), grant };
     daemon.restart(&papers, Some((inviter, invite.addresses)), store).await?;
     joined(&daemon, inviter, Some(address), started).await
@@ -202,7 +202,7 @@ async fn rejoin(
     daemon.home.set_databases_aside()?;
     daemon.home.change_key(&key)?;
     let papers = Papers { name: papers.name.clone(), grant };
-    daemon.restart(&papers, Some((inviter, invite.addresses)), OwnStore::Keep).await?;
+    daemon.restart(&papers, Some((inviter, invite.addresses)), ExistingStore::Keep).await?;
     let Reply(reply) = joined(daemon, inviter, Some(address), started).await?;
     let unsent = own_writes.keep_unsent(&*daemon.running().await?).await?;
     Ok(Reply(JoinReply { unsent, ..reply }))
@@ -225,7 +225,7 @@ async fn joined(
     meet(daemon, inviter).await?;
     let seen = seen(daemon).await?;
     let engine = daemon.running().await?;
-    let name = engine.look(move |_, observer, _| observer.name(&inviter)).await?;
+    let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
     let overlay = overlay(&engine).ok_or_else(|| {
         Failure::new(Kind::Internal, "the join has succeeded, and the daemon has no overlay")
     })?;
@@ -245,7 +245,7 @@ async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
     while Instant::now() < by {
         let engine = daemon.member().await?;
         if engine
-            .look(move |node, _, _| node.gossip().peers().any(|p| p.peer == inviter && p.in_step))
+            .query(move |node, _, _| node.gossip().peers().any(|p| p.peer == inviter && p.in_step))
             .await?
         {
             return Ok(());
@@ -266,7 +266,7 @@ pub(crate) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
 
 pub(crate) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
     let StopRequest { restart } = parse(&body)?;
-    let (verb, ending) = if restart { ("restart", Ending::Restart) } else { ("stop", Ending::Stop) };
+    let (verb, ending) = if restart { ("restart", StopMode::Restart) } else { ("stop", StopMode::Stop) };
     if let Some(command) = service::systemctl(verb) {
         let message = format!("{} is a systemd service, which only systemd can {verb}", daemon.name);
         return Err(Failure::new(Kind::Refused, message).hint(command).into());
@@ -275,7 +275,7 @@ pub(crate) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopRepl
 }
 
 /// The reply goes out first: the process ends once the engine has.
-fn end(daemon: &Shared, ending: Ending) -> StopReply {
-    daemon.stop(Stopped::Asked(ending));
+fn end(daemon: &Shared, ending: StopMode) -> StopReply {
+    daemon.stop(StopReason::Requested(ending));
     StopReply { name: daemon.name.to_string(), pid: std::process::id() }
 }

@@ -2,8 +2,9 @@
 
 use super::members::{OFFLINE, silence};
 use crate::doctor::span;
-use crate::engine::{Engine, Unanswered};
-use crate::events::observe::{Observer, cell_kind, dot_text};
+use crate::engine::{Engine, EngineError};
+use crate::events::Reporter;
+use crate::events::reporter::{cell_kind, dot_text};
 use crate::handle::Shared;
 use crate::http::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::net::nat::Report;
@@ -45,12 +46,12 @@ pub(crate) async fn version() -> Reply<Version> {
 
 pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
     let engine = daemon.running().await?;
-    engine.answers()?;
+    engine.check_responsive()?;
     engine.storage.probe();
     let gauges = engine.gauges();
-    let seen = engine.look(Seen::look).await?;
+    let seen = engine.query(Seen::look).await?;
     let exposure = gauges.exposure;
-    let report = engine.look(|node, observer, now| Report::new(exposure, node, observer, now)).await?;
+    let report = engine.query(|node, reporter, now| Report::new(exposure, node, reporter, now)).await?;
     let mut problems: Vec<Problem> = health::troubles(&daemon).await.into_iter().map(Into::into).collect();
     problems.extend(seen.silent);
     Ok(Reply(Status {
@@ -58,7 +59,7 @@ pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
         id: engine.keypair.id(),
         generation: engine.generation,
         overlay: overlay(&engine),
-        role: engine.papers.as_ref().map(|_| engine.door.grant().role()),
+        role: engine.papers.as_ref().map(|_| engine.authorizer.grant().role()),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
@@ -110,7 +111,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    pub(crate) fn look(node: &Node, observer: &Observer, now: Moment) -> Self {
+    pub(crate) fn look(node: &Node, reporter: &Reporter, now: Moment) -> Self {
         let me = node.membership().me();
         let standings = standings(node);
         let mut members = Counts::default();
@@ -131,7 +132,7 @@ impl Seen {
             if member.overdue {
                 let message = format!(
                     "{} has not answered for {}, and no other member can check whether it is down",
-                    observer.name(&member.id),
+                    reporter.name(&member.id),
                     span(member.heard.unwrap_or_default()),
                 );
                 silent.push(Problem { kind: "silent".into(), message });
@@ -139,14 +140,14 @@ impl Seen {
             in_step.members += u64::from(standings.get(&member.id).is_some_and(|s| s.in_step));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
                 phi_highest = Some(Phi {
-                    name: observer.name(&member.id),
+                    name: reporter.name(&member.id),
                     phi: member.phi,
                     down_at: node.membership().phi_down(),
                 });
             }
         }
         // One cause explains all of them. Members that have been given up need no attention.
-        let cause = silence(node, observer, now);
+        let cause = silence(node, reporter, now);
         if let Some(cause) = cause.filter(|cause| cause.kind == OFFLINE || !silent.is_empty()) {
             silent = vec![cause];
         }
@@ -160,7 +161,7 @@ impl Seen {
             in_step,
             only_here: if in_step.of > 1 { node.gossip().writes_only_here() } else { 0 },
             coming: node.gossip().coming().map(|coming| Coming {
-                from: observer.name(&coming.from),
+                from: reporter.name(&coming.from),
                 cells: coming.cells as u64,
                 of: coming.of.map(|of| of as u64),
             }),
@@ -208,8 +209,8 @@ pub(crate) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) ->
     let siblings = query.siblings;
     let wanted = key.clone();
     let found = engine
-        .look(move |node, observer, _| match node.gossip().replica().get(&wanted) {
-            Some(read) => Ok((shown(node, &wanted, &read, siblings, observer), read.values())),
+        .query(move |node, reporter, _| match node.gossip().replica().get(&wanted) {
+            Some(read) => Ok((shown(node, &wanted, &read, siblings, reporter), read.values())),
             None => Err(some_keys(node)),
         })
         .await?;
@@ -247,9 +248,9 @@ fn no_such_key(key: &Key, keys: &[Key], is_by_hand: bool) -> Failure {
 }
 
 /// What is told of a key, or a field, under which this has been read.
-pub(crate) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, observer: &Observer) -> Cell {
+pub(crate) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, reporter: &Reporter) -> Cell {
     let replica = node.gossip().replica();
-    let content = content(read, siblings, &|dot| observer.name(&dot.replica.node));
+    let content = content(read, siblings, &|dot| reporter.name(&dot.replica.node));
     Cell { version: replica.version(key), ..cell_of(key, content, &replica.expiries(key)) }
 }
 
@@ -288,12 +289,12 @@ async fn follow(engine: &Engine, token: Option<&Token>, timeout_ms: Option<u64>)
         _ => {}
     }
     let lacking = engine
-        .look(move |node, observer, _| {
+        .query(move |node, reporter, _| {
             let clock = node.gossip().replica().clock();
             let lacks = |(replica, first, last): &(ReplicaId, u64, u64)| {
                 let is_here = (*first..=*last).all(|counter| clock.covers(Dot { replica: *replica, counter }));
                 (!is_here).then(|| {
-                    let writer = observer.name(&replica.node);
+                    let writer = reporter.name(&replica.node);
                     match clock.base(*replica) {
                         0 => format!("nothing is here of what {writer} wrote since it last started"),
                         base if base < *first => format!(
@@ -378,14 +379,14 @@ pub(crate) async fn page(
     after: Option<String>,
     siblings: bool,
     limit: u32,
-) -> Result<Cells, Unanswered> {
+) -> Result<Cells, EngineError> {
     let limit = limit.clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
     let (mut page, mut bytes) = (Cells { cells: Vec::new(), next: after }, 0);
     // Large maps and sets take several looks, between which the driver serves others.
     loop {
         let prefix = prefix.clone();
-        let look = move |node: &Node, observer: &Observer, _| {
+        let look = move |node: &Node, reporter: &Reporter, _| {
             let (after, mut values) = (page.next.take().unwrap_or_default(), 0);
             for key in node.gossip().replica().keys_after(&prefix, &after) {
                 if is_full(&page, bytes) || values >= LOOK_VALUES_MAX {
@@ -393,14 +394,14 @@ pub(crate) async fn page(
                     break;
                 }
                 let Some(read) = node.gossip().replica().get(&key) else { continue };
-                let cell = shown(node, &key, &read, siblings, observer);
+                let cell = shown(node, &key, &read, siblings, reporter);
                 bytes += key.as_str().len() + cell.content.bytes();
                 values += read.values();
                 page.cells.push(cell);
             }
             (page, bytes)
         };
-        (page, bytes) = engine.look(look).await?;
+        (page, bytes) = engine.query(look).await?;
         if page.next.is_none() || is_full(&page, bytes) {
             return Ok(page);
         }
@@ -419,7 +420,7 @@ pub(crate) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
     // A pattern may match few of many keys, so this takes several looks too.
     while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
         let pattern = pattern.clone();
-        let look = move |node: &Node, _: &Observer, _| {
+        let look = move |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
             let seen: Vec<Key> = if query.conflicts {
                 replica.conflicts_after(&after).take(LOOK_VALUES_MAX).collect()
@@ -432,7 +433,7 @@ pub(crate) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
             );
             (keys, seen.get(LOOK_VALUES_MAX - 1).map(Key::to_string))
         };
-        (keys, next) = engine.look(look).await?;
+        (keys, next) = engine.query(look).await?;
         yield_now().await;
     }
     let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
@@ -498,7 +499,7 @@ pub(crate) fn dots(token: &Token) -> Result<Vec<Dot>, Failure> {
 
 /// What `join` tells at its end.
 pub(crate) async fn seen(daemon: &Shared) -> Result<Seen, Failure> {
-    Ok(daemon.running().await?.look(Seen::look).await?)
+    Ok(daemon.running().await?.query(Seen::look).await?)
 }
 
 /// A key, for the operations and the paths alike.

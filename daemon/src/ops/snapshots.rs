@@ -10,7 +10,7 @@
 //! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
 //! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
 
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::handle::Shared;
 use crate::http;
 use crate::tasks::health::free_bytes;
@@ -138,7 +138,7 @@ pub(crate) async fn keep(shared: Arc<Shared>) {
         next = clock::now() + EVERY;
         if let Err(failure) = take(&shared).await {
             let why = failure.to_string();
-            shared.log.emit(Row::new(Level::Warn, "snapshot.failed").with("why", why));
+            shared.log.emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", why));
             next = clock::now() + RETRY_EVERY;
         }
     }
@@ -165,7 +165,7 @@ pub(crate) async fn take(shared: &Shared) -> Result<SnapshotTaken, Failure> {
     if !taken.unchanged {
         let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
         shared.log.emit(
-            Row::new(Level::Info, "snapshot.taken")
+            LogEvent::new(Level::Info, "snapshot.taken")
                 .with("name", name.as_str())
                 .with("keys", keys)
                 .with("bytes", bytes),

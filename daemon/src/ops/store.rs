@@ -1,7 +1,7 @@
 //! The store: checked, compacted, and copied to a snapshot.
 
 use crate::doctor::check_running;
-use crate::engine::driver::Command;
+use crate::engine::Command;
 use crate::http::{Answered, Daemon, Reply, parse_query};
 use crate::ops::snapshots;
 use axum::extract::State;
@@ -15,7 +15,7 @@ pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
     })?;
     let unreadable = |why: String| Failure::new(Kind::Storage, "the store cannot be read").because(why);
     let engine = daemon.running().await?;
-    let (snapshot, live) = engine.ask(Command::Snapshot).await?.map_err(unreadable)?;
+    let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
     let records = engine.records.reader();
     let (name, home) = (daemon.name.to_string(), daemon.home.dir().to_owned());
     let path = daemon.home.store_path();
@@ -35,21 +35,21 @@ pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
 
 pub(crate) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
     let engine = daemon.running().await?;
-    let compacted = engine.ask(Command::Compact).await?.map_err(|why| {
+    let compacted = engine.request(Command::Compact).await?.map_err(|why| {
         Failure::new(Kind::Storage, "the store could not be compacted; nothing is lost")
             .because(why)
             .hint("try again in a moment; if the disk is full, free space first")
     })?;
-    let look = move |node: &chinwag_node::Node, observer: &crate::events::observe::Observer, _| {
+    let look = move |node: &chinwag_node::Node, reporter: &crate::events::Reporter, _| {
         let replica = node.gossip().replica();
         Compacted {
             before_bytes: compacted.before,
             after_bytes: compacted.after,
             log_entries: replica.log_len() as u64,
-            log_for: node.gossip().log_waits_for().iter().map(|id| observer.name(id)).collect(),
+            log_for: node.gossip().log_waits_for().iter().map(|id| reporter.name(id)).collect(),
         }
     };
-    Ok(Reply(engine.look(look).await?))
+    Ok(Reply(engine.query(look).await?))
 }
 
 pub(crate) async fn snapshot(State(daemon): Daemon) -> Answered<SnapshotTaken> {

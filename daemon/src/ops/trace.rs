@@ -1,7 +1,8 @@
 //! The way of a write to each member.
 
 use super::read::{bad_path, in_command, parse_field};
-use crate::events::observe::{Observer, arrival, dot_text};
+use crate::events::Reporter;
+use crate::events::reporter::{arrival, dot_text};
 use crate::http::{Answered, Daemon, Reply};
 use axum::extract::State;
 use axum::http::Uri;
@@ -28,24 +29,24 @@ pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
                 in_command(&key)
             )),
     })?;
-    let look = move |_: &Node, observer: &Observer, _| {
+    let look = move |_: &Node, reporter: &Reporter, _| {
         let writer = traced.dot.replica.node;
         let mut members: Vec<TraceMember> =
-            traced.members.iter().map(|(id, said)| member(observer, *id, *said)).collect();
+            traced.members.iter().map(|(id, said)| member(reporter, *id, *said)).collect();
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
         Trace {
             key: traced.key.to_string(),
             dot: dot_text(&traced.dot),
-            writer: observer.name(&writer),
+            writer: reporter.name(&writer),
             writer_id: writer,
             written_unix_ms: traced.hlc.millis(),
             members,
         }
     };
-    Ok(Reply(engine.look(look).await?))
+    Ok(Reply(engine.query(look).await?))
 }
 
-fn member(observer: &Observer, id: NodeId, said: Footprint) -> TraceMember {
+fn member(reporter: &Reporter, id: NodeId, said: Footprint) -> TraceMember {
     let (path, from, arrived) = match said {
         Footprint::Came(arrived) => {
             let (path, from) = arrival(arrived.path);
@@ -59,10 +60,10 @@ fn member(observer: &Observer, id: NodeId, said: Footprint) -> TraceMember {
         Footprint::Offline { holds: false } => (TracePath::Offline, None, None),
     };
     TraceMember {
-        name: observer.name(&id),
+        name: reporter.name(&id),
         id,
         path,
-        from: from.map(|id| observer.name(&id)),
+        from: from.map(|id| reporter.name(&id)),
         from_id: from,
         arrived_unix_ms: arrived.map(|arrived| arrived.arrived.unix_ms()),
         durable_unix_ms: arrived.and_then(|arrived| arrived.durable).map(|wall| wall.unix_ms()),

@@ -6,7 +6,7 @@
 //! file is reduced afterwards.
 
 use crate::engine::Engine;
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use crate::http;
 use crate::store::home::replace;
 use chinwag_api::{Cell, Failure, Kind, Unsent, export};
@@ -29,7 +29,7 @@ impl OwnWrites {
         loop {
             let page = http::page(engine, String::new(), after, false, u32::MAX).await?;
             after = page.next;
-            let written_here = move |node: &Node, _: &Observer, _| {
+            let written_here = move |node: &Node, _: &Reporter, _| {
                 let with_dots = |cell: Cell| {
                     let key: Key = cell.key.parse().ok()?;
                     let writes = node.gossip().replica().writes_in(&key);
@@ -38,7 +38,7 @@ impl OwnWrites {
                 };
                 page.cells.into_iter().filter_map(with_dots).collect::<Vec<_>>()
             };
-            keys.extend(engine.look(written_here).await?);
+            keys.extend(engine.query(written_here).await?);
             if after.is_none() {
                 return Ok(OwnWrites { file: dir.join(format!("unsent-{me}.jsonl")), keys });
             }
@@ -59,14 +59,14 @@ impl OwnWrites {
         if self.keys.is_empty() {
             return Ok(None);
         }
-        let overlay_clock = |node: &Node, _: &Observer, _| {
+        let overlay_clock = |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
             let mut clock = replica.clock().clone();
             // A large state is still arriving, but its clock comes first.
             replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
             clock
         };
-        let clock = engine.look(overlay_clock).await?;
+        let clock = engine.query(overlay_clock).await?;
         self.keys.retain(|(_, dots)| dots.iter().any(|dot| !clock.covers(*dot)));
         if self.keys.is_empty() {
             return std::fs::remove_file(&self.file).map(|()| None).map_err(|error| self.failure(&error));

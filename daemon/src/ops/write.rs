@@ -2,8 +2,9 @@
 
 use super::members::state;
 use super::read::{in_command, nearest, parse_field, some_keys, token};
-use crate::engine::{Engine, Unanswered};
-use crate::events::observe::{Observer, cell_kind};
+use crate::engine::{Engine, EngineError};
+use crate::events::Reporter;
+use crate::events::reporter::cell_kind;
 use crate::http::{Daemon, Refused, Reply, Text, offload};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -82,13 +83,13 @@ async fn named(engine: &Engine, ids: Vec<NodeId>) -> Vec<ReachMember> {
     if ids.is_empty() {
         return Vec::new();
     }
-    let look = move |node: &Node, observer: &Observer, now: Moment| {
+    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let members = ids.iter().filter_map(|id| node.membership().member(now, id));
         let named =
-            members.map(|m| ReachMember { name: observer.name(&m.id), id: m.id, state: state(m.state) });
+            members.map(|m| ReachMember { name: reporter.name(&m.id), id: m.id, state: state(m.state) });
         named.collect::<Vec<_>>()
     };
-    let mut members = engine.look(look).await.unwrap_or_default();
+    let mut members = engine.query(look).await.unwrap_or_default();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     members
 }
@@ -99,7 +100,7 @@ pub(crate) async fn commit(
     ops: Vec<Op>,
     wait: chinwag_gossip::Wait,
     timeout: Option<Duration>,
-) -> Result<Result<Written, WriteError>, Unanswered> {
+) -> Result<Result<Written, WriteError>, EngineError> {
     let wait_until = timeout.map(|timeout| clock::now() + timeout);
     let ask = move |request| chinwag_gossip::Input::Write { request, ops, wait, wait_until };
     match engine.call(ask).await? {
@@ -113,7 +114,7 @@ async fn can_wait_for(engine: &Engine, wanted: u64) -> Result<(), Failure> {
     let look = |node: &chinwag_node::Node, _: &_, _| {
         (node.membership().records().count() as u64, node.membership().knows_all_members())
     };
-    let (members, are_all) = engine.look(look).await?;
+    let (members, are_all) = engine.query(look).await?;
     if wanted <= members || !are_all {
         return Ok(());
     }
@@ -139,7 +140,7 @@ async fn with_nearest(engine: &Engine, failure: Failure, asked: &Asked) -> Resul
     let Asked { key, .. } = asked;
     let wanted = key.clone();
     let found = engine
-        .look(move |node, _, _| (node.gossip().replica().get(&wanted).is_some(), some_keys(node)))
+        .query(move |node, _, _| (node.gossip().replica().get(&wanted).is_some(), some_keys(node)))
         .await?;
     let (false, keys) = found else { return Ok(failure) };
     let op = failure.op;

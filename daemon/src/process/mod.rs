@@ -10,10 +10,10 @@ pub(crate) mod reload;
 pub(crate) mod service;
 
 use crate::config::{Config, DaemonArgs, JoinBy, Logging};
-use crate::engine::admit::stored_exclusion;
-use crate::engine::driver::Ending;
+use crate::engine::StopMode;
+use crate::engine::authorizer::stored_exclusion;
+use crate::events::LogEvent;
 use crate::events::log;
-use crate::events::observe::Row;
 use crate::handle::{Daemon, Handle};
 use crate::ops::join::has_overlay;
 use crate::process::launch::{self, DETACHED_ENV, Launch};
@@ -138,8 +138,8 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     // The store is closed, so a thread that still blocks has nothing to lose.
     runtime.shutdown_timeout(Duration::from_millis(200));
     match result? {
-        Ending::Stop | Ending::Leave => Ok(()),
-        Ending::Restart => Err(start_again(&launch)),
+        StopMode::Stop | StopMode::Leave => Ok(()),
+        StopMode::Restart => Err(start_again(&launch)),
     }
 }
 
@@ -154,7 +154,7 @@ async fn serve(
     config: Config,
     logging: Logging,
     log_file: Option<PathBuf>,
-) -> Result<Ending, Failure> {
+) -> Result<StopMode, Failure> {
     let log = log::install(&logging, log_file)?;
     let mut stop = stop_signals(args.stop_on_stdin_close)?;
     // On a terminal, HUP says that the terminal is closed.
@@ -165,8 +165,8 @@ async fn serve(
     let daemon = tokio::select! {
         daemon = Daemon::start(config) => daemon?,
         // Waiting for an invite can take for ever.
-        _ = stop.recv() => return Ok(Ending::Stop),
-        Some(()) = hangup.recv(), if is_on_terminal => return Ok(Ending::Stop),
+        _ = stop.recv() => return Ok(StopMode::Stop),
+        Some(()) = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
     if let Some(name) = &args.name {
         daemon.remember_name(name);
@@ -176,25 +176,25 @@ async fn serve(
         stopped = daemon.stopped() => stopped,
         _ = stop.recv() => {
             daemon.leave_on_terminate().await;
-            Ok(Ending::Stop)
+            Ok(StopMode::Stop)
         }
-        () = attend(&daemon) => Ok(Ending::Stop),
-        () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(Ending::Stop),
+        () = attend(&daemon) => Ok(StopMode::Stop),
+        () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(StopMode::Stop),
     };
     if let Err(failure) = &stopped {
         // Standard error gets it too, but `chinwag logs` can't read that.
-        daemon.log().emit(Row::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
+        daemon.log().emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
     }
     let ending = stopped.as_ref().copied().unwrap_or_default();
     match ending {
         // A manager that heard of a stop would end the process that starts again.
-        Ending::Restart => service::reloading(),
-        Ending::Stop | Ending::Leave => service::stopping(),
+        StopMode::Restart => service::reloading(),
+        StopMode::Stop | StopMode::Leave => service::stopping(),
     }
     tokio::select! {
         ended = daemon.end(ending) => ended.and(stopped),
         // A second signal ends the process at once.
-        _ = stop.recv() => stopped.map(|_| Ending::Stop),
+        _ = stop.recv() => stopped.map(|_| StopMode::Stop),
     }
 }
 
@@ -240,7 +240,7 @@ async fn announce(daemon: &Handle) {
     let overlay = overlay.map_or_else(|| "none".to_owned(), |papers| papers.name.to_string());
     let next = if overlay == "none" { "chinwag init NAME, or chinwag join TOKEN" } else { "chinwag status" };
     daemon.log().emit(
-        Row::new(Level::Info, "daemon.started")
+        LogEvent::new(Level::Info, "daemon.started")
             .with("name", daemon.name().as_str())
             .with("overlay", overlay)
             .with("version", env!("CARGO_PKG_VERSION"))

@@ -4,8 +4,8 @@
 //! On a terminal, HUP says that the terminal is closed, and the daemon leaves.
 
 use crate::config::{Config, DaemonArgs, Logging};
+use crate::events::LogEvent;
 use crate::events::log;
-use crate::events::observe::Row;
 use crate::handle::Handle;
 use chinwag_api::Failure;
 use chinwag_api::event::Level;
@@ -28,19 +28,19 @@ impl Reload {
         daemon.settings_read(read.as_ref().err());
         match read {
             Ok(waiting) => {
-                daemon
-                    .log()
-                    .emit(Row::new(Level::Info, "config.reloaded").with("log", self.logging.filter.as_str()));
+                daemon.log().emit(
+                    LogEvent::new(Level::Info, "config.reloaded").with("log", self.logging.filter.as_str()),
+                );
                 if !waiting.is_empty() {
                     let settings = waiting.join(", ");
                     daemon
                         .log()
-                        .emit(Row::new(Level::Warn, "config.needs_restart").with("settings", settings));
+                        .emit(LogEvent::new(Level::Warn, "config.needs_restart").with("settings", settings));
                 }
             }
             Err(failure) => {
                 let why = failure.to_string();
-                daemon.log().emit(Row::new(Level::Error, "config.refused").with("why", why));
+                daemon.log().emit(LogEvent::new(Level::Error, "config.refused").with("why", why));
             }
         }
     }

@@ -23,7 +23,7 @@
 //! an unbounded number of peers, and speaks either IPv4 or IPv6, the latter on one interface.
 
 use crate::engine::Engine;
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::handle::Shared;
 use crate::net::mdns::hits::{Hits, Standing};
 use crate::net::mdns::link::Link;
@@ -212,7 +212,7 @@ impl<'a> Seeker<'a> {
                 self.links.push(link);
                 (self.ask_at, self.ask_every) = (now, ASK_MIN);
                 self.shared.log.emit(
-                    Row::new(Level::Debug, "lan.opened")
+                    LogEvent::new(Level::Debug, "lan.opened")
                         .with("ip", ip.to_string())
                         .with("service", self.service.name()),
                 );
@@ -220,7 +220,7 @@ impl<'a> Seeker<'a> {
             // An interface may not support multicast, or be going down: no reason for a warning.
             Err(error) if news => {
                 self.shared.log.emit(
-                    Row::new(Level::Debug, "lan.unusable")
+                    LogEvent::new(Level::Debug, "lan.unusable")
                         .with("ip", ip.to_string())
                         .with("why", error.to_string()),
                 );
@@ -287,7 +287,9 @@ impl<'a> Seeker<'a> {
     fn broken(&mut self, at: usize, error: &io::Error) {
         let ip = self.links.remove(at).ip;
         self.shared.log.emit(
-            Row::new(Level::Debug, "lan.unusable").with("ip", ip.to_string()).with("why", error.to_string()),
+            LogEvent::new(Level::Debug, "lan.unusable")
+                .with("ip", ip.to_string())
+                .with("why", error.to_string()),
         );
         let why = error.to_string();
         self.tell_link(ip, |link| link.fault = Some(why));
@@ -322,7 +324,7 @@ impl<'a> Seeker<'a> {
     }
 
     async fn found(&mut self, peer: NodeId, addresses: &[Address]) {
-        let standing = self.engine.look(move |node, _, now| match node.membership().member(now, &peer) {
+        let standing = self.engine.query(move |node, _, now| match node.membership().member(now, &peer) {
             _ if node.membership().is_connected(&peer) => Standing::Connected,
             Some(_) => Standing::Member,
             None => Standing::Stranger,
@@ -331,7 +333,7 @@ impl<'a> Seeker<'a> {
         let Ok(standing) = standing.await else { return };
         if let Some(addresses) = self.hits.heard(clock::now(), peer, addresses, standing) {
             self.shared.log.emit(
-                Row::new(Level::Debug, "lan.found")
+                LogEvent::new(Level::Debug, "lan.found")
                     .with("peer", peer.to_string())
                     .with("address", addresses[0].to_string())
                     .with("known", standing == Standing::Member),

@@ -7,7 +7,7 @@
 //! `chinwag_healthy` all read the same list.
 
 use crate::doctor::{clocks, span};
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::handle::Shared;
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, Problem};
@@ -142,12 +142,12 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
         if troubles.is_empty() != was_healthy {
             was_healthy = troubles.is_empty();
             if was_healthy {
-                shared.log.emit(Row::new(Level::Info, "daemon.healthy"));
+                shared.log.emit(LogEvent::new(Level::Info, "daemon.healthy"));
             } else {
                 let problems: Vec<&str> = troubles.iter().map(|trouble| trouble.message.as_str()).collect();
-                shared
-                    .log
-                    .emit(Row::new(Level::Warn, "daemon.unhealthy").with("problems", problems.join("; ")));
+                shared.log.emit(
+                    LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", problems.join("; ")),
+                );
             }
         }
         sleep(LOOK_EVERY).await;

@@ -5,9 +5,9 @@
 //! events. Events wait in a bounded queue; those that find it full are dropped and counted in the log, because the
 //! daemon never waits for a command.
 
-use crate::events::EventLog;
-use crate::events::listeners::{Missed, Reader, Told};
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
+use crate::events::bus::{EncodedEvent, Missed, Subscription};
 use crate::process::launch::DETACHED_ENV;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
@@ -53,7 +53,7 @@ const SAID_BYTES_MAX: u64 = 512;
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
 /// Runs `command` for every event of a member, until nothing more can happen.
-pub(crate) async fn run(command: String, name: String, mut events: Reader, log: EventLog) {
+pub(crate) async fn run(command: String, name: String, mut events: Subscription, log: EventSink) {
     let log = &log;
     let (queue, waiting) = mpsc::channel(HOOK_QUEUE_MAX);
     let listen = async move {
@@ -67,7 +67,7 @@ pub(crate) async fn run(command: String, name: String, mut events: Reader, log: 
             };
             unsaid += dropped;
             if unsaid > 0 && said.is_none_or(|said| said.elapsed() >= DROPS_TOLD_EVERY) {
-                log.emit(Row::new(Level::Warn, "hook.dropped").with("dropped", unsaid));
+                log.emit(LogEvent::new(Level::Warn, "hook.dropped").with("dropped", unsaid));
                 (unsaid, said) = (0, Some(Instant::now()));
             }
         }
@@ -75,13 +75,13 @@ pub(crate) async fn run(command: String, name: String, mut events: Reader, log: 
     tokio::join!(listen, work(command, name, waiting, log));
 }
 
-async fn work(command: String, name: String, mut waiting: mpsc::Receiver<Told>, log: &EventLog) {
+async fn work(command: String, name: String, mut waiting: mpsc::Receiver<EncodedEvent>, log: &EventSink) {
     while let Some(told) = waiting.recv().await {
         let next = Instant::now() + Duration::from_millis(HOOK_SPACING_MS);
         let Ok(event) = serde_json::from_str(told.json()) else { continue };
         let why = once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
         if let Err(why) = why {
-            log.emit(Row::new(Level::Warn, "hook.failed").with("of", event.event).with("why", why));
+            log.emit(LogEvent::new(Level::Warn, "hook.failed").with("of", event.event).with("why", why));
         }
         sleep_until(next).await;
     }
@@ -182,7 +182,7 @@ async fn converse(child: &mut Child, event: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::listeners::Listeners;
+    use crate::events::bus::EventBus;
     use serde_json::Map;
     use tokio::time::sleep;
 
@@ -267,14 +267,14 @@ mod tests {
     async fn commands_run_in_order_and_with_a_pause_between() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("said");
-        let listeners = Listeners::new(1);
+        let listeners = EventBus::new(1);
         let events = listeners.events(Level::Info);
         let command = format!("echo $CHINWAG_MEMBER >> {}", file.display());
-        let hook = tokio::spawn(run(command, "alpha".into(), events, EventLog::in_memory()));
+        let hook = tokio::spawn(run(command, "alpha".into(), events, EventSink::in_memory()));
         let begun = Instant::now();
         for n in 0..5 {
             for name in ["write.applied", "member.alive"] {
-                listeners.tell(Level::Info, &Told::of_event(&event(name, &format!("m{n}"))));
+                listeners.tell(Level::Info, &EncodedEvent::of_event(&event(name, &format!("m{n}"))));
             }
         }
         drop(listeners);
@@ -287,16 +287,16 @@ mod tests {
     async fn events_that_find_a_full_queue_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let (gate, file) = (dir.path().join("gate"), dir.path().join("said"));
-        let listeners = Listeners::new(1);
+        let listeners = EventBus::new(1);
         let events = listeners.events(Level::Info);
         let command = format!(
             "while [ ! -e {} ]; do sleep 0.01; done; echo $CHINWAG_MEMBER >> {}",
             gate.display(),
             file.display()
         );
-        let hook = tokio::spawn(run(command, "alpha".into(), events, EventLog::in_memory()));
+        let hook = tokio::spawn(run(command, "alpha".into(), events, EventSink::in_memory()));
         for n in 0..HOOK_QUEUE_MAX * 2 {
-            listeners.tell(Level::Info, &Told::of_event(&event("member.alive", &format!("m{n}"))));
+            listeners.tell(Level::Info, &EncodedEvent::of_event(&event("member.alive", &format!("m{n}"))));
         }
         drop(listeners);
         // All events have arrived before the first command ends.

@@ -4,9 +4,9 @@
 //! member can forward a knock then, so both dial when Unix time is a multiple of [`DIAL_EVERY_MS`].
 
 use crate::config::Meet;
-use crate::engine::driver::Command;
+use crate::engine::Command;
 use crate::engine::gauges::Gauges;
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::net::nat::note::{DAY_MS, Keys};
 use chinwag_api::event::Level;
 use chinwag_base::address::Transport;
@@ -101,7 +101,8 @@ impl Meeting {
                     // A member may be missing for a year, with a visit every few minutes.
                     && !std::mem::replace(&mut has_warned, true)
                 {
-                    self.send(Command::Tell(Row::new(Level::Warn, "meeting.failed").with("why", why))).await;
+                    self.send(Command::Tell(LogEvent::new(Level::Warn, "meeting.failed").with("why", why)))
+                        .await;
                 }
             }
             sleep(Duration::from_millis(DIAL_EVERY_MS - clock::wall().unix_ms() % DIAL_EVERY_MS)).await;
@@ -118,14 +119,14 @@ impl Meeting {
     /// `None` if the driver has ended.
     async fn missing(&self) -> Option<BTreeMap<NodeId, String>> {
         let (reply, answer) = oneshot::channel();
-        let look = Command::Look(Box::new(move |node, observer, _| {
+        let look = Command::Query(Box::new(move |node, reporter, _| {
             let membership = node.membership();
             let here: BTreeSet<NodeId> = membership.alive_peers().chain([membership.me()]).collect();
             let missing = membership
                 .records()
                 .filter(|record| !here.contains(&record.id()) && membership.admits(record));
             let _gone =
-                reply.send(missing.map(|record| (record.id(), observer.name(&record.id()))).collect());
+                reply.send(missing.map(|record| (record.id(), reporter.name(&record.id()))).collect());
         }));
         self.send(look).await;
         answer.await.ok()
@@ -178,7 +179,7 @@ impl Meeting {
         let before = std::mem::replace(&mut search.found, newer.or(older));
         if search.found.is_some() && search.found != before {
             self.send(Command::Tell(
-                Row::new(Level::Info, "meeting.found").with("peer", search.name.as_str()),
+                LogEvent::new(Level::Info, "meeting.found").with("peer", search.name.as_str()),
             ))
             .await;
         }

@@ -6,8 +6,8 @@
 
 use crate::config::{Config, JoinBy, parse_invite};
 use crate::engine::Engine;
-use crate::events::EventLog;
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
 use crate::handle::Shared;
 use crate::http;
 use crate::net::transport::identify;
@@ -115,7 +115,7 @@ pub(crate) async fn keep_invite(daemon: Arc<Shared>, path: PathBuf) {
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
             daemon.log.emit(
-                Row::new(Level::Warn, "invite.unwritten")
+                LogEvent::new(Level::Warn, "invite.unwritten")
                     .with("file", path.display().to_string())
                     .with("why", why.as_str()),
             );
@@ -167,7 +167,7 @@ impl Follower {
         Follower { join, text: String::new(), invite: None, inviter: None, again, pause }
     }
 
-    async fn look(&mut self, engine: &Engine, standing: &Standing, log: &EventLog) {
+    async fn look(&mut self, engine: &Engine, standing: &Standing, log: &EventSink) {
         let Some(papers) = &engine.papers else { return };
         if let Some(text) = self.changed() {
             (self.again, self.pause, self.inviter) = (Instant::now(), FOLLOW_EVERY, None);
@@ -177,7 +177,7 @@ impl Follower {
                 Err(failure) => {
                     let (invite, why) = (self.source(), failure.to_string());
                     log.emit(
-                        Row::new(Level::Warn, "invite.ignored")
+                        LogEvent::new(Level::Warn, "invite.ignored")
                             .with("invite", invite.as_str())
                             .with("why", why),
                     );

@@ -12,7 +12,7 @@
 use super::guests::{Guest, Guests};
 use super::origin::Origin;
 use super::refusals::Teller;
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::store::home::open_private;
 use crate::store::state::database::SafeDatabase;
 use chinwag_api::event::Level;
@@ -61,8 +61,8 @@ impl Disk {
     }
 }
 
-fn failed(why: &str) -> Row {
-    Row::new(Level::Warn, "door.storage_failed").with("why", why)
+fn failed(why: &str) -> LogEvent {
+    LogEvent::new(Level::Warn, "door.storage_failed").with("why", why)
 }
 
 /// Opens the file, reads what has not ended, and starts the writer thread.
@@ -78,7 +78,8 @@ pub(super) fn open(
         Ok(opened) => opened,
         Err(why) => {
             let aside = PathBuf::from(format!("{}.damaged", path.display()));
-            let row = Row::new(Level::Warn, "door.store_set_aside").with("path", aside.display().to_string());
+            let row =
+                LogEvent::new(Level::Warn, "door.store_set_aside").with("path", aside.display().to_string());
             tell.tell(row.with("why", why.as_str()));
             std::fs::rename(path, &aside).map_err(|e| unusable(path, &e.to_string()))?;
             guarded(|| read(path, now)).map_err(|why| unusable(path, &why))?

@@ -13,7 +13,7 @@ use super::refusals::{Reason, Refusals};
 use super::store::Store;
 use super::threshold::Threshold;
 use super::{Records, config};
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, OpenDoor};
@@ -110,7 +110,9 @@ impl Door {
         let door = Door { me, guests, refusals, shared, stop, task };
         let addresses = door.status().addresses.join(" ");
         tell.tell(
-            Row::new(Level::Info, "door.opened").with("peer", me.to_base58()).with("addresses", addresses),
+            LogEvent::new(Level::Info, "door.opened")
+                .with("peer", me.to_base58())
+                .with("addresses", addresses),
         );
         Ok(door)
     }

@@ -1,6 +1,6 @@
 //! What was refused, counted by its reason and told to people.
 
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use chinwag_api::event::Level;
 use chinwag_os::lock;
 use libp2p::PeerId;
@@ -13,14 +13,14 @@ const TOLD_PER_SECOND: u32 = 5;
 
 /// Hands a row of the log to the driver, which may drop it when it is busy: the counters say the truth.
 #[derive(Clone)]
-pub(crate) struct Teller(Arc<dyn Fn(Row) + Send + Sync>);
+pub(crate) struct Teller(Arc<dyn Fn(LogEvent) + Send + Sync>);
 
 impl Teller {
-    pub(crate) fn new(tell: impl Fn(Row) + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(tell: impl Fn(LogEvent) + Send + Sync + 'static) -> Self {
         Teller(Arc::new(tell))
     }
 
-    pub(crate) fn tell(&self, row: Row) {
+    pub(crate) fn tell(&self, row: LogEvent) {
         (self.0)(row);
     }
 }
@@ -137,7 +137,7 @@ impl Refusals {
         };
         if is_told {
             let (name, why) = reason.texts();
-            let mut row = Row::new(Level::Warn, event).with("through", self.through);
+            let mut row = LogEvent::new(Level::Warn, event).with("through", self.through);
             if let Some(who) = who {
                 row = row.with("peer", who);
             }

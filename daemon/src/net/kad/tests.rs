@@ -5,7 +5,7 @@ use super::origin::Origin;
 use super::refusals::Teller;
 use super::shelf::Shelf;
 use super::{PROTOCOL, Records, disk};
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use chinwag_base::Keypair;
 use chinwag_base::limits::{DOOR_PEER_PUTS_PER_MINUTE_MAX, RECORD_BYTES_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey, ValidRecord};
@@ -68,7 +68,7 @@ fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
 }
 
-type Rows = Arc<Mutex<Vec<Row>>>;
+type Rows = Arc<Mutex<Vec<LogEvent>>>;
 
 async fn open(dir: &Path, shelf: Arc<MemoryShelf>) -> (Door, Rows) {
     let rows = Rows::default();

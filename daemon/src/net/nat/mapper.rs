@@ -6,7 +6,7 @@
 use super::exposure::{Exposure, Mapping};
 use super::gateway::{self, MappedPort};
 use crate::engine::gauges::Gauges;
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use crate::net::kad::Teller;
 use crate::net::transport::source_for;
 use chinwag_api::event::Level;
@@ -107,7 +107,7 @@ impl Task {
             if let Some(why) = refusal {
                 // The request is repeated as long as a member is missing.
                 let level = if is_new { Level::Info } else { Level::Debug };
-                self.log.tell(Row::new(level, "port.refused").with("why", why));
+                self.log.tell(LogEvent::new(level, "port.refused").with("why", why));
                 lock(&self.gauges).exposure.map(Mapping::Refused);
                 let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
             }
@@ -135,8 +135,8 @@ impl Task {
         for result in join_all(internal.map(|own| MappedPort::request(router, own))).await {
             match result {
                 Ok(port) => {
-                    let row =
-                        Row::new(Level::Info, "port.mapped").with("address", port.external().to_string());
+                    let row = LogEvent::new(Level::Info, "port.mapped")
+                        .with("address", port.external().to_string());
                     self.log.tell(row.with("by", port.protocol()));
                     self.ports.push(port);
                 }

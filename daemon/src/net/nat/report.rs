@@ -2,7 +2,7 @@
 
 use super::exposure::{Exposure, Mapping};
 use crate::config::PORT;
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use chinwag_api::{Finding, ReachKind, Reachability};
 use chinwag_base::{Address, Moment};
 use chinwag_membership::{Route, State};
@@ -26,16 +26,16 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(exposure: Exposure, node: &Node, observer: &Observer, now: Moment) -> Self {
+    pub(crate) fn new(exposure: Exposure, node: &Node, reporter: &Reporter, now: Moment) -> Self {
         let (relayed, unreached, misses_one, knows_open) = Default::default();
         let mut report = Report { exposure, relayed, unreached, misses_one, knows_open };
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
-            let name = observer.name(&member.id);
+            let name = reporter.name(&member.id);
             report.knows_open |= member.state.is_present() && member.addresses.iter().any(Address::is_open);
             match membership.route(&member.id) {
                 Some(Route::Relay(relay)) => {
-                    report.relayed.entry(observer.name(&relay)).or_default().push(name)
+                    report.relayed.entry(reporter.name(&relay)).or_default().push(name)
                 }
                 None if report.exposure.is_elsewhere(&member.addresses) => match member.state {
                     State::Alive if membership.is_dialled(&member.id) => report.unreached.push(name),

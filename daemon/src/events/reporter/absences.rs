@@ -1,6 +1,6 @@
 //! What the log says of a member beyond its state: that it is new, and for how long it was missing.
 
-use super::{Row, millis};
+use super::{LogEvent, millis};
 use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::{Moment, NodeId};
@@ -46,10 +46,10 @@ impl Absences {
         &mut self,
         now: Moment,
         event: &Event,
-        row: Row,
+        row: LogEvent,
         membership: &Membership,
         names: &Names,
-    ) -> Row {
+    ) -> LogEvent {
         match event {
             Event::Alive { id, .. } if self.known.insert(*id) && !self.is_newcomer => {
                 let Some(record) = membership.records().find(|record| record.id() == *id) else { return row };
@@ -88,7 +88,7 @@ impl Absences {
         silent + now.since(at)
     }
 
-    fn end(&mut self, now: Moment, id: &NodeId, row: Row) -> Row {
+    fn end(&mut self, now: Moment, id: &NodeId, row: LogEvent) -> LogEvent {
         self.unreachable.remove(id);
         row.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
     }
@@ -100,7 +100,7 @@ impl Absences {
         now: Moment,
         membership: &Membership,
         names: &Names,
-    ) -> Vec<Row> {
+    ) -> Vec<LogEvent> {
         let mut rows = Vec::new();
         // Phi rises slowly for a member that has stalled before, but a cut that takes one member probably takes it too.
         let too_long =
@@ -114,7 +114,7 @@ impl Absences {
             {
                 self.since.insert(member.id, (now, heard));
                 self.unreachable.insert(member.id, now);
-                let row = Row::about(Level::Warn, "member.unreachable", &member.id, names);
+                let row = LogEvent::about(Level::Warn, "member.unreachable", &member.id, names);
                 rows.push(row.with("silent_ms", millis(&heard)));
             }
         }
@@ -122,12 +122,19 @@ impl Absences {
     }
 
     /// A row for each of those members that has been heard since. Its state hasn't changed, so the core has no event.
-    pub(super) fn heard_again(&mut self, now: Moment, membership: &Membership, names: &Names) -> Vec<Row> {
+    pub(super) fn heard_again(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        names: &Names,
+    ) -> Vec<LogEvent> {
         let is_heard = |(id, logged): &(&NodeId, &Moment)| {
             let heard = membership.member(now, id).and_then(|member| member.heard);
             heard.is_some_and(|heard| heard < now.since(**logged))
         };
         let ids: Vec<NodeId> = self.unreachable.iter().filter(is_heard).map(|(id, _)| *id).collect();
-        ids.iter().map(|id| self.end(now, id, Row::about(Level::Info, "member.alive", id, names))).collect()
+        ids.iter()
+            .map(|id| self.end(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
+            .collect()
     }
 }

@@ -3,7 +3,7 @@
 //! A log has more readers than the store and is kept for longer, so it has the operation alone. Even a hash would give away a
 //! short value. Only `--log-private`, with which tests check histories, adds the values.
 
-use crate::events::observe::Row;
+use crate::events::LogEvent;
 use chinwag_api::Count;
 use chinwag_base::Value;
 use chinwag_crdt::What;
@@ -26,7 +26,7 @@ pub(crate) const fn op(what: &What) -> &'static str {
     }
 }
 
-impl Row {
+impl LogEvent {
     /// With the values that a write changed. Fields that would say nothing are left out.
     pub(crate) fn with_effect(self, what: &What) -> Self {
         match what {

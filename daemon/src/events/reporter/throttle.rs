@@ -4,7 +4,7 @@
 //! number of writes, the first warning of each name with the number of the others, and the agreement of the members if it
 //! still holds. That continues until a second has few lines again.
 
-use super::Row;
+use super::LogEvent;
 use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
@@ -40,8 +40,8 @@ struct Held {
     lines: usize,
     writes: Writes,
     /// One for each name.
-    others: Vec<Row>,
-    agreement: Option<Row>,
+    others: Vec<LogEvent>,
+    agreement: Option<LogEvent>,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ struct Writes {
     received: u64,
     authors: BTreeSet<NodeId>,
     /// The line of the first one, in case it stays the only one.
-    first: Option<Row>,
+    first: Option<LogEvent>,
 }
 
 impl Throttle {
@@ -59,8 +59,8 @@ impl Throttle {
         &mut self,
         now: Moment,
         author: Option<NodeId>,
-        row: impl FnOnce() -> Row,
-    ) -> Option<Row> {
+        row: impl FnOnce() -> LogEvent,
+    ) -> Option<LogEvent> {
         let Some(held) = self.hold(now, Kind::Other) else { return Some(row()) };
         held.agreement = None;
         let writes = &mut held.writes;
@@ -71,7 +71,7 @@ impl Throttle {
     }
 
     /// Returns a line if it may be logged now.
-    pub(super) fn line(&mut self, now: Moment, kind: Kind, row: Row) -> Option<Row> {
+    pub(super) fn line(&mut self, now: Moment, kind: Kind, row: LogEvent) -> Option<LogEvent> {
         let Some(held) = self.hold(now, kind) else { return Some(row) };
         if kind == Kind::Agreement {
             held.agreement = Some(row);
@@ -122,7 +122,7 @@ impl Throttle {
     }
 
     /// The lines for a second that has ended.
-    pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<Row> {
+    pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<LogEvent> {
         let Some(mut held) = self.held.take_if(|held| held.until <= now) else { return Vec::new() };
         let room = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.logged(now));
         let rows = held.take(room, names);
@@ -134,14 +134,14 @@ impl Throttle {
     }
 
     /// All held lines.
-    pub(super) fn close(&mut self, names: &Names) -> Vec<Row> {
+    pub(super) fn close(&mut self, names: &Names) -> Vec<LogEvent> {
         self.held.take().map_or_else(Vec::new, |mut held| held.take(usize::MAX, names))
     }
 }
 
 impl Held {
     /// Removes up to `room` lines.
-    fn take(&mut self, room: usize, names: &Names) -> Vec<Row> {
+    fn take(&mut self, room: usize, names: &Names) -> Vec<LogEvent> {
         let mut rows = Vec::new();
         if room > 0 {
             rows.extend(std::mem::take(&mut self.writes).into_row(names));
@@ -156,12 +156,12 @@ impl Held {
 }
 
 impl Writes {
-    fn into_row(self, names: &Names) -> Option<Row> {
+    fn into_row(self, names: &Names) -> Option<LogEvent> {
         if self.local + self.received <= 1 {
             return self.first;
         }
         let some = |count: u64| Some(count).filter(|count| *count > 0);
-        let row = Row::new(Level::Info, "writes").with_some("local", some(self.local));
+        let row = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
         Some(row.with_some("received", some(self.received)).with_names("from", &self.authors, names))
     }
 }
@@ -185,7 +185,7 @@ mod tests {
             for (pause, which) in steps {
                 now += Duration::from_millis(pause);
                 logged.extend(throttle.flush(now, &names).into_iter().map(|row| (now, row)));
-                let row = |name| Row::new(Level::Info, name);
+                let row = |name| LogEvent::new(Level::Info, name);
                 offered += u64::from(which != 12);
                 let line = match which {
                     0..12 => throttle.line(now, Kind::Other, row(NAMES[which])),
@@ -206,7 +206,7 @@ mod tests {
             for lines in logged.windows(LOG_LINES_PER_SECOND_MAX + 1) {
                 prop_assert!(lines[0].0 + SECOND <= lines[LOG_LINES_PER_SECOND_MAX].0, "{lines:?}");
             }
-            let stands_for = |(_, row): (Moment, Row)| match row.name() {
+            let stands_for = |(_, row): (Moment, LogEvent)| match row.name() {
                 "converged" => 0,
                 "writes" => row.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
                 _ => row.events(),

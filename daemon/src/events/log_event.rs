@@ -11,7 +11,7 @@ const NAMED_MAX: usize = 8;
 
 /// One row of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
 #[derive(Debug)]
-pub(crate) struct Row {
+pub(crate) struct LogEvent {
     level: Level,
     event: &'static str,
     fields: Map<String, Value>,
@@ -19,14 +19,14 @@ pub(crate) struct Row {
     suppressed: u64,
 }
 
-impl Row {
+impl LogEvent {
     pub(crate) fn new(level: Level, event: &'static str) -> Self {
-        Row { level, event, fields: Map::new(), suppressed: 0 }
+        LogEvent { level, event, fields: Map::new(), suppressed: 0 }
     }
 
     /// An event of a member, with its name and id.
     pub(crate) fn about(level: Level, event: &'static str, id: &NodeId, names: &Names) -> Self {
-        Row::new(level, event).with("name", names.label(id)).with("id", id.to_string())
+        LogEvent::new(level, event).with("name", names.label(id)).with("id", id.to_string())
     }
 
     pub(crate) fn level(&self) -> Level {
@@ -43,7 +43,7 @@ impl Row {
     }
 
     pub(crate) fn renamed(self, event: &'static str) -> Self {
-        Row { event, ..self }
+        LogEvent { event, ..self }
     }
 
     pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
@@ -79,12 +79,12 @@ impl Row {
 
     /// It stands for so many more events of its name, which aren't logged.
     pub(crate) fn with_suppressed(self, events: u64) -> Self {
-        Row { suppressed: self.suppressed + events, ..self }
+        LogEvent { suppressed: self.suppressed + events, ..self }
     }
 
     pub(crate) fn into_event(self, at: WallTime) -> NodeEvent {
         let suppressed = Some(self.suppressed).filter(|events| *events > 0);
-        let Row { level, event, fields, .. } = self.with_some("suppressed", suppressed);
+        let LogEvent { level, event, fields, .. } = self.with_some("suppressed", suppressed);
         NodeEvent { at_unix_ms: at.unix_ms(), level, event: event.to_owned(), fields }
     }
 }

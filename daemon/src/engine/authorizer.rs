@@ -1,7 +1,7 @@
 //! The daemon's admission decisions: verifies grants, refuses evicted nodes, and redeems invites.
 
-use crate::events::EventLog;
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::store::home::{Home, Papers};
 use crate::store::members;
@@ -19,25 +19,25 @@ use std::sync::{Arc, Mutex};
 
 /// Admission to the overlay that this daemon belongs to. Clones share the roll.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct Authorizer {
     keypair: Keypair,
     /// This node's grant as it was issued.
     grant: Grant,
     roll: Arc<Mutex<Roll>>,
     storage: Storage,
-    log: EventLog,
+    log: EventSink,
 }
 
-impl Door {
+impl Authorizer {
     pub(crate) fn new(
         keypair: Keypair,
         grant: Grant,
         notices: &[Arc<Notice>],
         storage: Storage,
-        log: EventLog,
+        log: EventSink,
     ) -> Self {
         let roll = Arc::new(Mutex::new(Roll::recovered(grant.overlay(), notices)));
-        Door { keypair, grant, roll, storage, log }
+        Authorizer { keypair, grant, roll, storage, log }
     }
 
     /// Decides by this roll from now on.
@@ -101,7 +101,7 @@ pub(crate) fn stored_exclusion(home: &Home) -> Option<Failure> {
     check_member(&Roll::recovered(papers.overlay(), &stored.notices), &papers, clock::wall()).err()
 }
 
-impl Admission for Door {
+impl Admission for Authorizer {
     fn overlay(&self) -> OverlayId {
         self.grant.overlay()
     }
@@ -131,23 +131,23 @@ impl Admission for Door {
             }
             Proof::Invite(proof) => proof,
         };
-        let door = self.clone();
+        let authorizer = self.clone();
         let shown = Shown { proof, joiner: peer, inviter: self.keypair.id() };
         async move {
-            if lock(&door.roll).eviction(&peer).is_some() {
+            if lock(&authorizer.roll).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a
             // second key use it.
-            let redeemed = door.storage.redeem(shown, door.now()).await.map_err(|why| {
-                door.log.emit(Row::new(Level::Error, "storage.failed").with("why", why));
+            let redeemed = authorizer.storage.redeem(shown, authorizer.now()).await.map_err(|why| {
+                authorizer.log.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why));
                 RefusalReason::Busy
             })?;
             match redeemed {
                 Redeemed::Admitted(Offer { role, for_ms }, end, proof) => {
                     // From the invite's end on: a guest that redeems it again gains nothing.
                     let until = for_ms.map(|ms| end.plus_ms(ms));
-                    let grant = door.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
+                    let grant = authorizer.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
                     Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))
                 }
                 Redeemed::Unknown => Err(RefusalReason::InviteUnknown),

@@ -7,8 +7,8 @@
 mod file;
 mod ring;
 
-use crate::events::EventLog;
-use crate::events::observe::Row;
+use crate::events::EventSink;
+use crate::events::LogEvent;
 use chinwag_api::event::Level;
 use chinwag_base::{Mark, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, What};
@@ -45,7 +45,7 @@ pub(crate) struct History {
 struct Shared {
     me: NodeId,
     path: PathBuf,
-    log: EventLog,
+    log: EventSink,
     ring: Mutex<Ring>,
     /// `rows_rev` of the file's head.
     written: Mutex<Option<u64>>,
@@ -54,10 +54,10 @@ struct Shared {
 impl History {
     /// The history of the daemon `me`, with what an earlier process has written to `path`. A file that can't be used is
     /// logged and replaced.
-    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, log: EventLog) -> Self {
+    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, log: EventSink) -> Self {
         let unreadable = |why: String| {
             log.emit(
-                Row::new(Level::Warn, "history.unreadable")
+                LogEvent::new(Level::Warn, "history.unreadable")
                     .with("path", path.display().to_string())
                     .with("why", why),
             );
@@ -104,7 +104,7 @@ impl History {
             Err(error) => {
                 self.shared
                     .log
-                    .emit(Row::new(Level::Debug, "history.unwritten").with("why", error.to_string()));
+                    .emit(LogEvent::new(Level::Debug, "history.unwritten").with("why", error.to_string()));
                 None
             }
         };

@@ -66,7 +66,7 @@ fn shown(replica: &Replica) -> Leaves {
 /// A daemon's replica, and a page that follows its changes.
 struct Watched {
     replica: Replica,
-    observer: Observer,
+    reporter: Reporter,
     mirror: Leaves,
 }
 
@@ -74,18 +74,18 @@ impl Watched {
     fn new(seed: u8) -> Self {
         let node = Keypair::from_secret([seed; 32]).id();
         let replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
-        let observer = Observer::new(node, "alpha".parse().unwrap(), EventLog::in_memory(), false);
-        Watched { replica, observer, mirror: Leaves::new() }
+        let reporter = Reporter::new(node, "alpha".parse().unwrap(), EventSink::in_memory(), false);
+        Watched { replica, reporter, mirror: Leaves::new() }
     }
 
     fn told(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
         let mut seen = Vec::new();
         for change in &changes {
             let from = self.replica.me().node;
-            seen.extend(self.observer.applied(NOW, change, Path::Joined { from }, 0, &self.replica));
+            seen.extend(self.reporter.applied(NOW, change, Path::Joined { from }, 0, &self.replica));
         }
         for (key, stored) in self.replica.take_toggled() {
-            seen.extend(self.observer.toggled(NOW, &key, &stored, &self.replica));
+            seen.extend(self.reporter.toggled(NOW, &key, &stored, &self.replica));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
         prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, told as {:?}", changes, seen);

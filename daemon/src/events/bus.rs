@@ -1,6 +1,6 @@
 //! Changes and events as they happen, encoded once and kept once for all clients that read them.
 //!
-//! A [`Ring`] keeps the latest, bounded in number and in bytes. Each [`Reader`] has a place in it and its own pace, so a client
+//! A [`Ring`] keeps the latest, bounded in number and in bytes. Each [`Subscription`] has a place in it and its own pace, so a client
 //! that does not read costs nothing but that place. When the ring has moved past it, the reader learns how much it missed.
 //!
 //! Each change has a *position*: the life of this daemon and a count. A watcher that comes back with a position reads on
@@ -24,14 +24,14 @@ pub(crate) fn encode<T: Schema>(name: &str, data: &T, id: Option<&Position>) -> 
 
 /// A change or an event, encoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Told {
+pub struct EncodedEvent {
     subject: Arc<str>,
     frame: axum::body::Bytes,
 }
 
-impl Told {
+impl EncodedEvent {
     fn new(subject: &str, frame: String) -> Self {
-        Told { subject: subject.into(), frame: frame.into() }
+        EncodedEvent { subject: subject.into(), frame: frame.into() }
     }
 
     /// Of a change its key, of an event its name.
@@ -59,34 +59,34 @@ impl Told {
     }
 
     pub(crate) fn of_event(event: &NodeEvent) -> Self {
-        Told::new(&event.event, encode(EVENT, event, None))
+        EncodedEvent::new(&event.event, encode(EVENT, event, None))
     }
 
     fn of_change(change: &Change) -> Self {
-        Told::new(&change.key, encode(CHANGE, change, change.position.as_ref()))
+        EncodedEvent::new(&change.key, encode(CHANGE, change, change.position.as_ref()))
     }
 }
 
 /// An item of a ring.
 #[derive(Debug, Clone)]
 enum Item {
-    Encoded(Told),
+    Encoded(EncodedEvent),
     /// A change that had no watcher. A watcher that resumes encodes it.
     Plain(Arc<Change>),
 }
 
 impl Item {
-    fn into_told(self) -> Told {
+    fn into_told(self) -> EncodedEvent {
         match self {
             Item::Encoded(told) => told,
-            Item::Plain(change) => Told::of_change(&change),
+            Item::Plain(change) => EncodedEvent::of_change(&change),
         }
     }
 
     /// Its approximate memory.
     fn bytes(&self) -> usize {
         match self {
-            Item::Encoded(told) => size_of::<Told>() + told.subject.len() + told.frame.len(),
+            Item::Encoded(told) => size_of::<EncodedEvent>() + told.subject.len() + told.frame.len(),
             Item::Plain(change) => {
                 let names = change.field.iter().chain([&change.key]).map(String::len);
                 let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
@@ -115,7 +115,7 @@ struct Kept {
 
 /// A place in a ring, and all that comes after it.
 #[derive(Debug)]
-pub struct Reader {
+pub struct Subscription {
     kept: Arc<Mutex<Kept>>,
     news: watch::Receiver<()>,
     next: u64,
@@ -146,11 +146,11 @@ impl Ring {
         self.news.send_replace(());
     }
 
-    fn read_from(&self, place: u64) -> Reader {
-        Reader { kept: self.kept.clone(), news: self.news.subscribe(), next: place }
+    fn read_from(&self, place: u64) -> Subscription {
+        Subscription { kept: self.kept.clone(), news: self.news.subscribe(), next: place }
     }
 
-    fn read(&self) -> Reader {
+    fn read(&self) -> Subscription {
         // Listening first, so that a ring that is kept for its readers alone misses nothing from here on.
         let mut reader = self.read_from(0);
         reader.next = lock(&self.kept).count;
@@ -175,9 +175,9 @@ impl Kept {
     }
 }
 
-impl Reader {
+impl Subscription {
     /// The next one, as soon as there is one. `None` when the daemon has ended. Cancelling it loses nothing.
-    pub async fn next(&mut self) -> Option<Result<Told, Missed>> {
+    pub async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         loop {
             self.news.mark_unchanged();
             if let Some(next) = self.try_next() {
@@ -190,7 +190,7 @@ impl Reader {
     }
 
     /// The next one, if there is one already.
-    pub fn try_next(&mut self) -> Option<Result<Told, Missed>> {
+    pub fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         let kept = lock(&self.kept);
         let oldest = kept.oldest();
         if self.next < oldest {
@@ -205,14 +205,14 @@ impl Reader {
     }
 
     /// How many there were before the next one.
-    pub(crate) fn place(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.next
     }
 }
 
 /// All that is told to clients as it happens. Cloning is cheap.
 #[derive(Debug, Clone)]
-pub(crate) struct Listeners {
+pub(crate) struct EventBus {
     life: u64,
     changes: Ring,
     /// For each level the events from that level up, so that debug events don't make a reader of others fall behind.
@@ -220,20 +220,20 @@ pub(crate) struct Listeners {
 }
 
 /// Where a watcher that comes back reads on, or why it must start over.
-pub(crate) type Resumed = Result<Reader, String>;
+pub(crate) type Resumed = Result<Subscription, String>;
 
-impl Listeners {
+impl EventBus {
     /// `life` is drawn anew at each start.
     pub(crate) fn new(life: u64) -> Self {
-        Listeners {
+        EventBus {
             life,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
         }
     }
 
-    /// Publishes an event of this level to its present readers. Only [`EventLog`](crate::events::EventLog) calls it.
-    pub(crate) fn tell(&self, level: Level, event: &Told) {
+    /// Publishes an event of this level to its present readers. Only [`EventSink`](crate::events::EventSink) calls it.
+    pub(crate) fn tell(&self, level: Level, event: &EncodedEvent) {
         for ring in &self.events[..=level as usize] {
             if ring.has_readers() {
                 ring.push(|_| Item::Encoded(event.clone()));
@@ -249,7 +249,7 @@ impl Listeners {
             self.changes.push(|count| {
                 change.position = Some(self.position(count));
                 if self.changes.has_readers() {
-                    Item::Encoded(Told::of_change(&change))
+                    Item::Encoded(EncodedEvent::of_change(&change))
                 } else {
                     Item::Plain(Arc::new(change))
                 }
@@ -263,12 +263,12 @@ impl Listeners {
     }
 
     /// Events of this level and above, from here on.
-    pub(crate) fn events(&self, level: Level) -> Reader {
+    pub(crate) fn events(&self, level: Level) -> Subscription {
         self.events[level as usize].read()
     }
 
     /// Changes from here on.
-    pub(crate) fn changes(&self) -> Reader {
+    pub(crate) fn changes(&self) -> Subscription {
         self.changes.read()
     }
 
@@ -312,7 +312,7 @@ mod tests {
         NodeEvent { at_unix_ms: 1, level: Level::Info, event: "write.applied".into(), fields }
     }
 
-    fn tell(listeners: &Listeners, value: &str) {
+    fn tell(listeners: &EventBus, value: &str) {
         let change = Change {
             at_unix_ms: 1,
             key: "k".into(),
@@ -326,15 +326,15 @@ mod tests {
             position: None,
         };
         listeners.tell_changes(Some(change));
-        listeners.tell(Level::Info, &Told::of_event(&event()));
+        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
         // An event without a change has no position.
-        listeners.tell(Level::Info, &Told::of_event(&event()));
+        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
     }
 
     /// What a reader finds now: values, and how many it has missed.
-    fn read(reader: &mut Reader) -> Vec<String> {
+    fn read(reader: &mut Subscription) -> Vec<String> {
         let told = std::iter::from_fn(|| reader.try_next());
-        let text = |told: Result<Told, Missed>| match told {
+        let text = |told: Result<EncodedEvent, Missed>| match told {
             Ok(told) => match serde_json::from_str::<Change>(told.json()).unwrap().what {
                 What::Set { value } => value.as_text().unwrap().to_owned(),
                 other => panic!("{other:?}"),
@@ -344,15 +344,15 @@ mod tests {
         told.map(text).collect()
     }
 
-    fn after(listeners: &Listeners, position: &Position) -> Result<Vec<String>, String> {
+    fn after(listeners: &EventBus, position: &Position) -> Result<Vec<String>, String> {
         listeners.changes_after(position).unwrap().map(|mut reader| read(&mut reader))
     }
 
     #[test]
     fn a_watcher_that_comes_back_reads_on_and_nothing_twice() {
-        let listeners = Listeners::new(0xabc);
+        let listeners = EventBus::new(0xabc);
         let mut start = listeners.changes();
-        let position = listeners.position(start.place());
+        let position = listeners.position(start.offset());
         assert_eq!(position.0, "0000000000000abc.0");
         ["a", "b", "c"].iter().for_each(|value| tell(&listeners, value));
         assert_eq!(after(&listeners, &position), Ok(vec!["a".into(), "b".into(), "c".into()]));
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_reader_that_stands_still_learns_how_much_it_missed() {
-        let listeners = Listeners::new(7);
+        let listeners = EventBus::new(7);
         let mut slow = listeners.changes();
         let start = listeners.position(0);
         for n in 0..WATCH_KEPT_MAX {
@@ -387,7 +387,7 @@ mod tests {
     /// However many watchers there are, and wherever they stand, what is kept for them stays within its bound.
     #[test]
     fn watchers_that_do_not_read_share_one_bounded_ring() {
-        let listeners = Listeners::new(7);
+        let listeners = EventBus::new(7);
         let mut watchers = Vec::new();
         let large = "v".repeat(64 * 1024);
         for _ in 0..1_000 {
@@ -400,7 +400,7 @@ mod tests {
         };
         assert!(bytes <= WATCH_KEPT_BYTES_MAX && kept > 200, "{kept} changes of {bytes} bytes");
         let first = |at: usize| {
-            let place = watchers[at].0.place();
+            let place = watchers[at].0.offset();
             listeners.changes.read_from(place).try_next().unwrap().map(|told| told.frame().as_ptr())
         };
         assert!(first(0).is_err(), "the slowest has missed some");
@@ -409,7 +409,7 @@ mod tests {
 
     #[tokio::test]
     async fn events_are_kept_as_long_as_they_have_a_reader() {
-        let listeners = Listeners::new(7);
+        let listeners = EventBus::new(7);
         tell(&listeners, "a");
         let mut events = listeners.events(Level::Trace);
         tell(&listeners, "b");
@@ -421,14 +421,14 @@ mod tests {
         assert_eq!(events.try_next(), None);
         let waiting = tokio::spawn(async move { (events.next().await.is_some(), events.next().await) });
         tokio::task::yield_now().await;
-        listeners.tell(Level::Info, &Told::of_event(&event()));
+        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
         drop(listeners);
         assert_eq!(waiting.await.unwrap(), (true, None), "and end with the daemon");
     }
 
     #[test]
     fn another_life_and_nonsense_are_told_apart() {
-        let listeners = Listeners::new(7);
+        let listeners = EventBus::new(7);
         tell(&listeners, "a");
         for foreign in ["0000000000000008.1", "0000000000000007.2", "0000000000000007.18446744073709551615"] {
             assert!(

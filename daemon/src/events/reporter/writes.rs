@@ -2,11 +2,11 @@
 //!
 //! Each write is in it once: in a line of its own, in the sum of a second under load, or in the numbers of a catch-up.
 
-use super::Row;
+use super::LogEvent;
 use super::throttle::{Kind, Throttle};
-use crate::events::EventLog;
-use crate::events::effect::op;
+use crate::events::EventSink;
 use crate::events::names::Names;
+use crate::events::reporter::effect::op;
 use crate::ops::read::in_command;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_CONFLICTS_MAX;
@@ -24,7 +24,7 @@ type Now = (Moment, WallTime);
 
 #[derive(Debug)]
 pub(super) struct WriteLog {
-    log: EventLog,
+    log: EventSink,
     throttle: Throttle,
     is_catching_up: bool,
     /// Keys with new conflicts. They wait for the end of the commit or catch-up, which may also bring the write that ends them.
@@ -34,7 +34,7 @@ pub(super) struct WriteLog {
 }
 
 impl WriteLog {
-    pub(super) fn new(log: EventLog) -> Self {
+    pub(super) fn new(log: EventSink) -> Self {
         let (throttle, conflicts) = Default::default();
         WriteLog { log, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
     }
@@ -72,7 +72,7 @@ impl WriteLog {
         };
         let name = if author.is_some() { "write.received" } else { "write.local" };
         let row = || {
-            let row = with_key(Row::new(Level::Info, name), &change.key).with("op", op(&change.what));
+            let row = with_key(LogEvent::new(Level::Info, name), &change.key).with("op", op(&change.what));
             let row = row.with_some("from", author.map(|author| names.label(&author)));
             row.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
         };
@@ -83,7 +83,7 @@ impl WriteLog {
     }
 
     /// Any other event of the replicated state, with its row.
-    pub(super) fn event(&mut self, now: Now, event: &Event, row: Row, replica: &Replica, names: &Names) {
+    pub(super) fn event(&mut self, now: Now, event: &Event, row: LogEvent, replica: &Replica, names: &Names) {
         let kind = match event {
             Event::CaughtUp { .. } => Kind::Urgent,
             Event::Converged { after, .. } if *after >= LASTING => Kind::Urgent,
@@ -109,7 +109,7 @@ impl WriteLog {
         self.offer(now, kind, row);
     }
 
-    fn offer(&mut self, (now, at): Now, kind: Kind, row: Row) {
+    fn offer(&mut self, (now, at): Now, kind: Kind, row: LogEvent) {
         self.log.count(row.name());
         let row = if row.level() < Level::Info { Some(row) } else { self.throttle.line(now, kind, row) };
         row.into_iter().for_each(|row| self.log.publish(at, row));
@@ -152,14 +152,14 @@ impl WriteLog {
     }
 }
 
-fn with_key(row: Row, key: &Key) -> Row {
+fn with_key(row: LogEvent, key: &Key) -> LogEvent {
     let fields: Vec<&str> = key.fields().collect();
     row.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
 }
 
 /// Names the authors of concurrent values, never the values.
-fn conflict_row(key: &Key, conflict: &Conflict, names: &Names) -> Row {
-    let row = with_key(Row::new(Level::Warn, "conflict"), key);
+fn conflict_row(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
+    let row = with_key(LogEvent::new(Level::Warn, "conflict"), key);
     let row = match conflict {
         Conflict::Values(siblings) => {
             let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);

@@ -30,7 +30,7 @@ enum Due {
 /// Three nodes, each with an observer that is driven as the daemon's is.
 struct World {
     hosts: Hosts<Node, Due>,
-    observers: Vec<Observer>,
+    reporters: Vec<Reporter>,
     flushes: [Option<Moment>; 3],
     links: BTreeSet<(usize, usize)>,
     /// Whether no packet passes between cleo and the others.
@@ -41,9 +41,9 @@ struct World {
 impl World {
     /// Ada has founded the overlay and invited the others, and all have converged.
     fn new() -> Self {
-        let (observers, flushes, links) = Default::default();
+        let (reporters, flushes, links) = Default::default();
         let mut world =
-            World { hosts: Hosts::new(1, 0..0), observers, flushes, links, is_cut: false, requests: 0 };
+            World { hosts: Hosts::new(1, 0..0), reporters, flushes, links, is_cut: false, requests: 0 };
         let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         for (host, name) in NAMES.into_iter().enumerate() {
@@ -65,9 +65,9 @@ impl World {
                 verifier: Default::default(),
             };
             let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
-            let mut observer = Observer::new(id, name, EventLog::in_memory(), false);
-            observer.start(world.hosts.now(), node.membership());
-            world.observers.push(observer);
+            let mut reporter = Reporter::new(id, name, EventSink::in_memory(), false);
+            reporter.start(world.hosts.now(), node.membership());
+            world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
             world.happen(host, Due::Second);
@@ -113,7 +113,7 @@ impl World {
 
     /// The events of a host's default log since a time.
     fn events(&self, host: usize, since: WallTime) -> Vec<NodeEvent> {
-        let mut events = self.observers[host].log.kept(Level::Info);
+        let mut events = self.reporters[host].log.kept(Level::Info);
         events.retain(|event| event.at_unix_ms >= since.unix_ms());
         events
     }
@@ -138,8 +138,8 @@ impl World {
 
     fn flush(&mut self, host: usize) {
         let (now, wall) = (self.hosts.now(), self.wall());
-        self.observers[host].flush(now, || wall, self.hosts.core(host).unwrap());
-        let due = self.observers[host].next_deadline();
+        self.reporters[host].flush(now, || wall, self.hosts.core(host).unwrap());
+        let due = self.reporters[host].next_deadline();
         if std::mem::replace(&mut self.flushes[host], due) != due {
             due.into_iter().for_each(|due| self.hosts.put(due, host, Due::Flush));
         }
@@ -185,7 +185,7 @@ impl chinwag_world::World for World {
                 }
             }
             Output::Event(event) => {
-                self.observers[host].node_event(now, wall, &event, self.hosts.core(host).unwrap())
+                self.reporters[host].node_event(now, wall, &event, self.hosts.core(host).unwrap())
             }
             _ => {}
         }
@@ -198,7 +198,7 @@ impl chinwag_world::World for World {
             Due::Fsynced(batch) => self.handle(host, chinwag_gossip::Input::Persisted { batch }.into()),
             Due::Second => {
                 self.handle(host, Input::Wall(wall));
-                self.observers[host].check_silence(now, wall, self.hosts.core(host).unwrap());
+                self.reporters[host].check_silence(now, wall, self.hosts.core(host).unwrap());
                 self.hosts.put(now + SECOND, host, Due::Second);
             }
             Due::Flush => self.flush(host),
@@ -217,13 +217,13 @@ fn members_log_a_newcomer_as_joined_and_it_finds_them_alive() {
 #[test]
 fn a_write_is_two_lines_on_each_member_and_no_level_has_its_value() {
     let mut world = World::new();
-    let (since, _debug) = (world.wall(), world.observers[1].log.read(Level::Trace, None));
+    let (since, _debug) = (world.wall(), world.reporters[1].log.read(Level::Trace, None));
     world.set(0, "pin", "secret");
     world.run(5 * SECOND);
     world.logs(0, since, &["write.local key=pin op=set", "converged members=3/3 keys=1 digest="]);
     world.logs(1, since, &["write.received key=pin op=set from=ada delay=", "converged members=3/3 keys=1"]);
     assert_eq!([0, 1, 2].map(|host| world.lines(host, since).len()), [2; 3]);
-    let all = world.observers[1].log.kept(Level::Trace);
+    let all = world.reporters[1].log.kept(Level::Trace);
     let applied = all.iter().find(|event| event.event == WRITE_APPLIED).unwrap();
     assert!(
         applied.fields.keys().eq(["key", "origin", "dot", "age_ms", "path", "op", "from"]),

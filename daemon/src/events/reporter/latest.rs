@@ -1,6 +1,6 @@
 //! The latest changes, each with the members that are known to have it.
 
-use crate::events::observe::Observer;
+use crate::events::Reporter;
 use chinwag_api::{Change, LatestWrite, What, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
@@ -89,7 +89,7 @@ impl Latest {
     }
 
     /// The newest changes, at most `limit`.
-    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, observer: &Observer) -> Writes {
+    pub(crate) fn list(&self, limit: usize, gossip: &Gossip, reporter: &Reporter) -> Writes {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
@@ -99,7 +99,7 @@ impl Latest {
                 of: on + without.len() as u64,
                 // A member may have joined, or lost its disk, since all had it.
                 after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
-                lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| observer.name(id)).collect(),
+                lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| reporter.name(id)).collect(),
                 ..change.shown.clone()
             }
         });

@@ -3,17 +3,16 @@
 //! There is no other source for them. The names of events and fields are stable, and the same in the log and the API.
 
 mod absences;
+mod effect;
 mod hidden;
-mod row;
+mod latest;
 mod throttle;
 mod writes;
 
-pub(crate) use row::Row;
-
-use crate::events::EventLog;
-use crate::events::effect::op;
-use crate::events::latest::Latest;
 use crate::events::names::Names;
+use crate::events::reporter::effect::op;
+use crate::events::reporter::latest::Latest;
+use crate::events::{EventSink, LogEvent};
 use crate::store::state::replaced::file_name;
 use absences::Absences;
 use chinwag_api::event::Level;
@@ -31,9 +30,9 @@ use writes::WriteLog;
 
 /// Turns events into rows, logs them and hands them on.
 #[derive(Debug)]
-pub(crate) struct Observer {
+pub(crate) struct Reporter {
     names: Names,
-    log: EventLog,
+    log: EventSink,
     latest: Latest,
     hidden: Hidden,
     absences: Absences,
@@ -45,12 +44,12 @@ pub(crate) struct Observer {
 
 const WRITE_APPLIED: &str = "write.applied";
 
-impl Observer {
-    pub(crate) fn new(me: NodeId, name: Name, log: EventLog, is_private: bool) -> Self {
+impl Reporter {
+    pub(crate) fn new(me: NodeId, name: Name, log: EventSink, is_private: bool) -> Self {
         let mut names = Names::default();
         names.insert(me, &name);
         let (latest, absences, writes) = (Latest::default(), Absences::default(), WriteLog::new(log.clone()));
-        Observer { names, log, latest, hidden: Hidden::default(), absences, writes, is_private }
+        Reporter { names, log, latest, hidden: Hidden::default(), absences, writes, is_private }
     }
 
     /// Notes the members that a starting node remembers: they aren't new when they appear.
@@ -100,7 +99,7 @@ impl Observer {
                 }
                 self.log.listeners().tell_changes(changes);
                 // The row takes longer to build than the write takes to apply.
-                if self.log.is_read(Level::Debug) {
+                if self.log.is_enabled(Level::Debug) {
                     self.log.emit_at(at, self.row(event));
                 } else {
                     self.log.count(WRITE_APPLIED);
@@ -149,7 +148,7 @@ impl Observer {
         rows.into_iter().for_each(|row| self.log.emit_at(at, row));
     }
 
-    /// Logs the lines that were held back and are due. Call it after the node's outputs, and at [`Observer::next_deadline`].
+    /// Logs the lines that were held back and are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].
     pub(crate) fn flush(&mut self, now: Moment, at: impl FnOnce() -> WallTime, node: &Node) {
         if self.writes.is_due(now) {
             self.writes.flush((now, at()), node.gossip().replica(), &self.names);
@@ -176,30 +175,31 @@ impl Observer {
     }
 
     /// Logs and publishes an event from outside the node: of the network, the disk.
-    pub(crate) fn tell(&mut self, at: WallTime, row: Row, changes: impl IntoIterator<Item = Change>) {
+    pub(crate) fn tell(&mut self, at: WallTime, row: LogEvent, changes: impl IntoIterator<Item = Change>) {
         self.log.listeners().tell_changes(changes);
         self.log.emit_at(at, row);
     }
 
-    fn row(&self, event: &Event) -> Row {
+    fn row(&self, event: &Event) -> LogEvent {
         match event {
             Event::Membership(event) => self.membership(event),
             Event::Gossip(event) => self.gossip(event),
             Event::Dht(event) => self.record(event),
-            Event::FrameRefused { from, lane, why } => Row::new(Level::Warn, "frame.refused")
+            Event::FrameRefused { from, lane, why } => LogEvent::new(Level::Warn, "frame.refused")
                 .with("peer", self.name(from))
                 .with("lane", format!("{lane:?}").to_lowercase())
                 .with("why", why.to_string()),
         }
     }
 
-    fn refused(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> Row {
-        Row::new(Level::Warn, event).with("peer", self.name(from)).with("why", why.to_string())
+    fn refused(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> LogEvent {
+        LogEvent::new(Level::Warn, event).with("peer", self.name(from)).with("why", why.to_string())
     }
 
-    fn record(&self, event: &Record) -> Row {
-        let about =
-            |level, name, key: &chinwag_dht::RecordKey| Row::new(level, name).with("key", key.to_string());
+    fn record(&self, event: &Record) -> LogEvent {
+        let about = |level, name, key: &chinwag_dht::RecordKey| {
+            LogEvent::new(level, name).with("key", key.to_string())
+        };
         match event {
             Record::Refused { from, key, why } => {
                 let by = from.map_or_else(|| "kademlia".to_owned(), |from| self.name(&from));
@@ -213,23 +213,24 @@ impl Observer {
             Record::ReadRepaired { key, owners } => {
                 about(Level::Debug, "record.read_repaired", key).with("owners", *owners as u64)
             }
-            Record::HandedOff { to, records } => Row::new(Level::Debug, "record.handed_off")
+            Record::HandedOff { to, records } => LogEvent::new(Level::Debug, "record.handed_off")
                 .with("to", self.name(to))
                 .with("records", *records as u64),
             Record::Dropped { records } => {
-                Row::new(Level::Debug, "record.dropped").with("records", *records as u64)
+                LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
             }
             Record::Expired { records } => {
-                Row::new(Level::Debug, "record.expired").with("records", *records as u64)
+                LogEvent::new(Level::Debug, "record.expired").with("records", *records as u64)
             }
         }
     }
 
-    fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> Row {
-        Row::about(level, event, id, &self.names).with_some("inc", self.is_private.then(|| incarnation.get()))
+    fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> LogEvent {
+        LogEvent::about(level, event, id, &self.names)
+            .with_some("inc", self.is_private.then(|| incarnation.get()))
     }
 
-    fn membership(&self, event: &Membership) -> Row {
+    fn membership(&self, event: &Membership) -> LogEvent {
         match event {
             Membership::Alive { id, generation, incarnation, .. } => {
                 let row = self.member(Level::Info, "member.alive", id, incarnation);
@@ -237,7 +238,7 @@ impl Observer {
             }
             Membership::Tagged { id, tags, .. } => {
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-                Row::new(Level::Info, "member.tagged")
+                LogEvent::new(Level::Info, "member.tagged")
                     .with("name", self.name(id))
                     .with("tags", tags.join(" "))
             }
@@ -250,51 +251,57 @@ impl Observer {
                 .with("phi", tenths(*phi))
                 .with("by", self.name(by))
                 .with_some("unverified", unverified.then_some(true)),
-            Membership::Stopped { id, .. } => Row::about(Level::Info, "member.stopped", id, &self.names),
-            Membership::Granted { name, role, .. } => Row::new(Level::Info, "member.granted")
+            Membership::Stopped { id, .. } => LogEvent::about(Level::Info, "member.stopped", id, &self.names),
+            Membership::Granted { name, role, .. } => LogEvent::new(Level::Info, "member.granted")
                 .with("name", name.to_string())
                 .with("role", role.to_string()),
-            Membership::Evicted { name, by, .. } => Row::new(Level::Warn, "member.evicted")
+            Membership::Evicted { name, by, .. } => LogEvent::new(Level::Warn, "member.evicted")
                 .with("name", name.to_string())
                 .with("by", self.name(by)),
-            Membership::Left { name, .. } => Row::new(Level::Info, "member.left").with("name", name.as_str()),
+            Membership::Left { name, .. } => {
+                LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
+            }
             Membership::Expired { name, .. } => {
-                Row::new(Level::Info, "member.expired").with("name", name.as_str())
+                LogEvent::new(Level::Info, "member.expired").with("name", name.as_str())
             }
             Membership::SelfRefuted { incarnation } => {
-                Row::new(Level::Info, "self.refuted").with("inc", incarnation.get())
+                LogEvent::new(Level::Info, "self.refuted").with("inc", incarnation.get())
             }
-            Membership::SelfStalled { ms } => Row::new(Level::Info, "self.stalled").with("lasted_ms", *ms),
-            Membership::NameConflict { name, first, second } => Row::new(Level::Warn, "member.name_conflict")
-                .with("name", name.as_str())
-                .with("first", first.short())
-                .with("second", second.short()),
+            Membership::SelfStalled { ms } => {
+                LogEvent::new(Level::Info, "self.stalled").with("lasted_ms", *ms)
+            }
+            Membership::NameConflict { name, first, second } => {
+                LogEvent::new(Level::Warn, "member.name_conflict")
+                    .with("name", name.as_str())
+                    .with("first", first.short())
+                    .with("second", second.short())
+            }
             Membership::Conflict { generation } => {
-                Row::new(Level::Error, "self.conflict").with("generation", generation.to_string())
+                LogEvent::new(Level::Error, "self.conflict").with("generation", generation.to_string())
             }
             Membership::Outdated { generation } => {
-                Row::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
+                LogEvent::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
             }
-            Membership::RecordRefused { from, about, why } => Row::new(Level::Warn, "record.refused")
+            Membership::RecordRefused { from, about, why } => LogEvent::new(Level::Warn, "record.refused")
                 .with("peer", self.name(from))
                 .with("name", self.name(about))
                 .with("why", why.to_string()),
             Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
             Membership::Knocked { peer } => {
-                Row::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
+                LogEvent::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
             }
             Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
-            Membership::Diverged { peer, digest } => Row::new(Level::Debug, "view.diverged")
+            Membership::Diverged { peer, digest } => LogEvent::new(Level::Debug, "view.diverged")
                 .with("peer", self.name(peer))
                 .with("digest", short(digest)),
         }
     }
 
-    fn gossip(&self, event: &Gossip) -> Row {
+    fn gossip(&self, event: &Gossip) -> LogEvent {
         match event {
             Gossip::Applied { change, path, age_ms } => {
                 let (path, from) = arrival(*path);
-                let row = Row::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
+                let row = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
                 // A whole cell does not show which write removed something.
                 let row = match change.dot {
                     Some(dot) => row.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot)),
@@ -308,99 +315,103 @@ impl Observer {
                 }
             }
             Gossip::Toggled { key, .. } => {
-                Row::new(Level::Trace, "lease.toggled").with("key", key.to_string())
+                LogEvent::new(Level::Trace, "lease.toggled").with("key", key.to_string())
             }
             Gossip::ExchangeDone { peer, equal, sent, received, after } => {
                 let level = if *equal { Level::Trace } else { Level::Debug };
-                Row::new(level, "sync.round")
+                LogEvent::new(level, "sync.round")
                     .with("peer", self.name(peer))
                     .with("equal", *equal)
                     .with("sent", *sent)
                     .with("received", *received)
                     .with("took_ms", millis(after))
             }
-            Gossip::ExchangeAbandoned { peer, why } => Row::new(Level::Debug, "sync.abandoned")
+            Gossip::ExchangeAbandoned { peer, why } => LogEvent::new(Level::Debug, "sync.abandoned")
                 .with("peer", self.name(peer))
                 .with("why", format!("{why:?}").to_lowercase()),
-            Gossip::Partial { digest, members, missing } => Row::new(Level::Info, "sync.partial")
+            Gossip::Partial { digest, members, missing } => LogEvent::new(Level::Info, "sync.partial")
                 .with("members", *members)
                 .with("of", members + missing.len())
                 .with_names("missing", missing, &self.names)
                 .with("digest", short(digest)),
-            Gossip::Stuck { peer, they_lack, we_lack, after } => Row::new(Level::Warn, "sync.stuck")
+            Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::new(Level::Warn, "sync.stuck")
                 .with("peer", self.name(peer))
                 .with("they_lack", *they_lack)
                 .with("we_lack", *we_lack)
                 .with("lasted_ms", millis(after)),
-            Gossip::CatchUpBegan => Row::new(Level::Debug, "sync.began"),
+            Gossip::CatchUpBegan => LogEvent::new(Level::Debug, "sync.began"),
             Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
                 let level = if (*received, *sent) == (0, 0) { Level::Debug } else { Level::Info };
-                Row::new(level, "sync.done")
+                LogEvent::new(level, "sync.done")
                     .with_names("peer", peers, &self.names)
                     .with("received", *received)
                     .with("sent", *sent)
                     .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
                     .with("took_ms", millis(after))
             }
-            Gossip::Converged { digest, members, after } => Row::new(Level::Info, "converged")
+            Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
                 .with("members", *members)
                 .with("of", *members)
                 .with("digest", short(digest))
                 .with("after_ms", millis(after)),
-            Gossip::Diverged { digest } => Row::new(Level::Debug, "diverged").with("digest", short(digest)),
-            Gossip::Behind { peer, ops } => {
-                Row::new(Level::Debug, "behind").with("peer", self.name(peer)).with("ops", *ops)
+            Gossip::Diverged { digest } => {
+                LogEvent::new(Level::Debug, "diverged").with("digest", short(digest))
             }
-            Gossip::Corrupt { peer, ours, theirs } => Row::new(Level::Error, "state.corrupt")
+            Gossip::Behind { peer, ops } => {
+                LogEvent::new(Level::Debug, "behind").with("peer", self.name(peer)).with("ops", *ops)
+            }
+            Gossip::Corrupt { peer, ours, theirs } => LogEvent::new(Level::Error, "state.corrupt")
                 .with("peer", self.name(peer))
                 .with("ours", short(ours))
                 .with("theirs", short(theirs)),
             Gossip::ClockAhead { peer, ms } => {
-                Row::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
+                LogEvent::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
             }
-            Gossip::EntryRefused { from, dot, why } => Row::new(Level::Warn, "entry.refused")
+            Gossip::EntryRefused { from, dot, why } => LogEvent::new(Level::Warn, "entry.refused")
                 .with("peer", self.name(from))
                 .with("dot", dot_text(dot))
                 .with("why", why.as_str()),
             Gossip::CellsComing { from, cells, of } => {
-                let row = Row::new(Level::Info, "state.coming").with("peer", self.name(from));
+                let row = LogEvent::new(Level::Info, "state.coming").with("peer", self.name(from));
                 let row = row.with("cells", *cells);
                 match of {
                     Some(of) => row.with("of", *of),
                     None => row,
                 }
             }
-            Gossip::CellsDone { from, cells, after } => Row::new(Level::Info, "state.came")
+            Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "state.came")
                 .with("peer", self.name(from))
                 .with("cells", *cells)
                 .with("took_ms", millis(after)),
             Gossip::CellsLost { keys } => {
                 let some: Vec<String> = keys.iter().take(16).map(|key| key.to_string()).collect();
-                Row::new(Level::Error, "cells.lost").with("count", keys.len()).with("keys", some.join(" "))
+                LogEvent::new(Level::Error, "cells.lost")
+                    .with("count", keys.len())
+                    .with("keys", some.join(" "))
             }
             Gossip::Replaced { from, keys, overwritten } => {
                 // After each long absence there are newer values.
                 let level = if *keys > 0 { Level::Warn } else { Level::Info };
-                let row = Row::new(level, "state.replaced").with("peer", self.name(from));
+                let row = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
                 row.with("keys", *keys).with("overwritten", *overwritten)
             }
             Gossip::CellsRefused { from, why } => self.refused("state.refused", from, why),
-            Gossip::Forked { dot } => Row::new(Level::Error, "write.forked")
+            Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
                 .with("author", self.name(&dot.replica.node))
                 .with("dot", dot_text(dot)),
             Gossip::Skipped { from, to } => {
-                Row::new(Level::Warn, "writes.skipped").with("from", *from).with("to", *to)
+                LogEvent::new(Level::Warn, "writes.skipped").with("from", *from).with("to", *to)
             }
-            Gossip::CheckpointFailed { cells, why } => {
-                Row::new(Level::Error, "checkpoint.failed").with("cells", *cells).with("why", why.as_str())
-            }
+            Gossip::CheckpointFailed { cells, why } => LogEvent::new(Level::Error, "checkpoint.failed")
+                .with("cells", *cells)
+                .with("why", why.as_str()),
             Gossip::MessageRefused { from, why } => self.refused("frame.refused", from, why),
-            Gossip::Overflow { from, entries } => Row::new(Level::Warn, "entries.dropped")
+            Gossip::Overflow { from, entries } => LogEvent::new(Level::Warn, "entries.dropped")
                 .with("peer", self.name(from))
                 .with("entries", *entries),
-            Gossip::StorageFailed { entries, why } => {
-                Row::new(Level::Error, "storage.failed").with("entries", *entries).with("why", why.as_str())
-            }
+            Gossip::StorageFailed { entries, why } => LogEvent::new(Level::Error, "storage.failed")
+                .with("entries", *entries)
+                .with("why", why.as_str()),
         }
     }
 
