@@ -1,14 +1,14 @@
 //! A running daemon: its listeners, its connections, its network, its clock.
 
 use super::{clocks, quic, span};
+use crate::engine;
 use crate::engine::gauges::Gauges;
-use crate::handle::Shared;
+use crate::engine::health;
+use crate::net::mdns::{Lan, LanLink};
 use crate::net::nat::Report;
 use crate::ops::join::places;
 use crate::ops::members::{OFFLINE, silence};
 use crate::ops::read::Seen;
-use crate::tasks::discovery::{Lan, LanLink};
-use crate::tasks::health;
 use chinwag_api::{Failure, Finding, Problem, Verdict};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -49,14 +49,14 @@ struct Other {
 ///
 /// # Errors
 /// Only if the daemon is stopping or overwhelmed.
-pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
-    let engine = shared.running().await?;
+pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Failure> {
+    let engine = shared.engine().await?;
     let mut findings = health::findings(shared).await;
     if engine.check_responsive().is_err() {
         return Ok(findings);
     }
     let gauges = engine.gauges();
-    if engine.papers.is_none() {
+    if engine.papers().is_none() {
         findings
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
@@ -103,12 +103,12 @@ pub(crate) async fn examine(shared: &Shared) -> Result<Vec<Finding>, Failure> {
         findings.extend(udp);
     }
     findings.extend(report.finding());
-    let mut lan = lock(&shared.lan).clone();
+    let mut lan = lock(shared.lan()).clone();
     let now = clock::now();
     lan.in_vain
         .retain(|(peer, heard)| !gauges.connections.contains_key(peer) && now.since(*heard) < HEARD_WITHIN);
-    findings.extend(multicast(shared.config.mdns, &lan));
-    let clocks = engine.clocks.differences(clock::now(), clock::wall());
+    findings.extend(multicast(shared.config().mdns, &lan));
+    let clocks = engine.clocks().differences(clock::now(), clock::wall());
     let named = clocks
         .into_iter()
         .map(|(id, difference)| (names.get(&id).cloned().unwrap_or_else(|| id.short()), difference));

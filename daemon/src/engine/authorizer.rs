@@ -97,7 +97,7 @@ fn check_member(roll: &Roll, papers: &Papers, now: WallTime) -> Result<(), Failu
 /// read: a start and `chinwag doctor` report that.
 pub(crate) fn stored_exclusion(home: &Home) -> Option<Failure> {
     let papers = home.papers().ok()??;
-    let stored = members_file::read(&home.members_path(), papers.overlay()).ok()??;
+    let stored = members::read(&home.members_path(), papers.overlay()).ok()??;
     check_member(&Roll::recovered(papers.overlay(), &stored.notices), &papers, clock::wall()).err()
 }
 

@@ -495,7 +495,7 @@ impl Driver {
             }
             // The store itself takes writes.
             Stored::NotSaved(batch, why) => {
-                lock(&self.gauges).unsaved = Some((now, why.clone()));
+                lock(&self.gauges).transfer_fault = Some((now, why.clone()));
                 self.handle(now, Gossip::PersistFailed { batch, why });
             }
             Stored::Checkpointed => self.handle(now, Gossip::Checkpointed),

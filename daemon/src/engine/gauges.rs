@@ -15,7 +15,7 @@ pub(crate) struct Gauges {
     /// Why the last write failed, until one succeeds.
     pub(crate) storage_fault: Option<String>,
     /// When cells of a peer were last refused because the values that they replace could not be saved, and why.
-    pub(crate) unsaved: Option<(Moment, String)>,
+    pub(crate) transfer_fault: Option<(Moment, String)>,
     /// Why the last batch of records failed, until one succeeds.
     pub(crate) records_fault: Option<String>,
     /// Since when the member list has been incomplete, if it is.

@@ -6,15 +6,20 @@ pub(crate) mod authorizer;
 pub(crate) mod budgets;
 pub(crate) mod driver;
 pub(crate) mod gauges;
+pub(crate) mod health;
+mod registration;
 pub(crate) mod shelf;
+mod state;
 
 pub use driver::StopMode;
 pub(crate) use driver::{Command, ReplicaSummary, StopReason};
 
+pub(crate) use state::{ExistingStore, State};
+
 use driver::{Driver, Turn};
+use health::{CHECK_DISK, Problem, ProblemKind, RESTART};
 
 use crate::config::{Config, Listen, PORT, ProfileName};
-use crate::doctor::span;
 use crate::engine::authorizer::Authorizer;
 use crate::engine::gauges::Gauges;
 use crate::engine::shelf::OverlayShelf;
@@ -23,14 +28,12 @@ use crate::events::history::{History, Recorder};
 use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, Records, Teller};
 use crate::net::nat::{Exposure, Mapper};
-use crate::net::transport::{self, Clocks, Network, NetworkConfig, NetworkError};
+use crate::net::transport::{self as network, Clocks, Network, NetworkConfig, NetworkError};
 use crate::store::ages::AgesFile;
-use crate::store::dht::{self, RecordStorage};
+use crate::store::dht::{self as records, RecordStorage};
 use crate::store::home::{Home, Papers};
-use crate::store::members::{self, MembersWriter};
-use crate::store::state::{self, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
-use crate::tasks::health::{CHECK_DISK, Trouble};
-use crate::tasks::meeting::Meeting;
+use crate::store::members::{self as members_file, MembersWriter};
+use crate::store::state::{self as storage, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
@@ -53,50 +56,36 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Cells are requested again within seconds. If none has been refused for so long, the cause is gone.
-const UNSAVED_FOR: Duration = Duration::from_secs(60);
-
 /// How often the node is asked whether its roll is durable.
 const STORED_POLL: Duration = Duration::from_millis(2);
 
-/// A node that can't save what whole cells replace takes none, and stays behind.
-fn unsaved(at: Moment, why: String, now: Moment) -> Option<Trouble> {
-    let message = format!("this node can't catch up with other members: {why}");
-    let trouble = Trouble::new("storage", message, "move replaced-*.jsonl elsewhere");
-    (now.since(at) < UNSAVED_FOR).then_some(trouble)
-}
-
-/// A newcomer has the member list within a few round trips. Without it, every count is too low.
-fn partial_members(lasted: Duration) -> Option<Trouble> {
-    const USUAL: Duration = Duration::from_secs(15);
-    let message = "the list of members is incomplete: counts are too low, and no wait is met";
-    (lasted >= USUAL).then(|| Trouble::new("members", message, "start another member, which sends the list"))
-}
+/// A member to dial first, and its addresses.
+pub(crate) type Seed = (NodeId, Vec<Address>);
 
 /// A running node.
 pub(crate) struct Engine {
     /// The key.
-    pub(crate) keypair: Keypair,
+    keypair: Keypair,
     /// The overlay's papers; `None` for a node on its own.
-    pub(crate) papers: Option<Papers>,
+    papers: Option<Papers>,
     /// Its admission decisions, and the roll behind them.
-    pub(crate) authorizer: Authorizer,
+    authorizer: Authorizer,
     /// This process life.
-    pub(crate) generation: Generation,
+    generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
     /// How the driver's task gets on.
     driving: Progress,
-    pub(crate) network: Option<Network>,
+    network: Option<Network>,
     /// What the other members' clocks said.
-    pub(crate) clocks: Clocks,
-    pub(crate) storage: Storage,
-    pub(crate) records: RecordStorage,
+    clocks: Clocks,
+    storage: Storage,
+    records: RecordStorage,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
     /// The threads that write and read the disk.
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The door for programs outside the overlay, if it is open.
-    pub(crate) open_door: Option<kad::Door>,
+    open_door: Option<kad::Door>,
 }
 
 /// Why a request had no answer.
@@ -108,6 +97,21 @@ pub(crate) enum EngineError {
     Stopping,
 }
 
+/// The error for a request to a daemon that is stopping.
+pub(crate) fn stopping() -> Failure {
+    Failure::new(Kind::Leaving, "the daemon is stopping")
+}
+
+impl From<EngineError> for Failure {
+    fn from(error: EngineError) -> Failure {
+        match error {
+            EngineError::Busy => Failure::new(Kind::Busy, "too many requests are waiting already")
+                .hint("try again in a moment"),
+            EngineError::Stopping => stopping(),
+        }
+    }
+}
+
 impl Engine {
     /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
     /// its replicated state too, so no client sees it without.
@@ -115,7 +119,7 @@ impl Engine {
         home: &Home,
         config: &Config,
         name: &Name,
-        seed: Option<(NodeId, Vec<Address>)>,
+        seed: Option<Seed>,
         log: EventSink,
         history: History,
         addresses: watch::Sender<Vec<Address>>,
@@ -191,9 +195,6 @@ impl Engine {
             Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
         let mapper = maps_ports.then(|| Mapper::start(gauges.clone(), teller(&commands)));
-        if let Some(place) = &config.meet {
-            Meeting::start(place.clone(), keypair.clone(), gauges.clone(), &commands);
-        }
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driving = Progress::default();
@@ -265,6 +266,50 @@ impl Engine {
         // A driver that has stopped meanwhile reports that itself.
         let _ = self.commands.send(Command::Recover(gossip, rows)).await;
         Ok(())
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.keypair.id()
+    }
+
+    pub(crate) fn keypair(&self) -> &Keypair {
+        &self.keypair
+    }
+
+    /// The overlay's name and this node's grant; `None` outside an overlay.
+    pub(crate) fn papers(&self) -> Option<&Papers> {
+        self.papers.as_ref()
+    }
+
+    pub(crate) fn authorizer(&self) -> &Authorizer {
+        &self.authorizer
+    }
+
+    pub(crate) fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// `None` outside an overlay.
+    pub(crate) fn network(&self) -> Option<&Network> {
+        self.network.as_ref()
+    }
+
+    /// The other members' wall clocks, as measured when they connected.
+    pub(crate) fn clocks(&self) -> &Clocks {
+        &self.clocks
+    }
+
+    pub(crate) fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    pub(crate) fn records(&self) -> &RecordStorage {
+        &self.records
+    }
+
+    /// `None` without `--open`.
+    pub(crate) fn kad_gateway(&self) -> Option<&kad::Door> {
+        self.open_door.as_ref()
     }
 
     /// Passes a request to the node, and waits for its reply.
@@ -357,53 +402,43 @@ impl Engine {
         self.authorizer.check_member(papers)
     }
 
-    /// What keeps this node from its work: failures, and steps that do not end.
-    pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        let gauges = self.gauges();
-        let refused = |kind, what: &str, why: Option<String>| {
-            let hint = "free space on the disk; the daemon needs no restart";
-            why.map(|why| Trouble::new(kind, format!("{what} are refused: {why}"), hint))
-        };
-        let stuck = |kind, what: &str, progress: &Progress, hint: &str| {
-            let lasted = progress.stuck()?;
-            Some(Trouble::new(kind, format!("{what} for {}", span(lasted)), hint).stuck())
-        };
-        let evicted = self
-            .check_member()
-            .err()
-            .map(|why| Trouble::new("evicted", why.message, why.tries.last().map_or("", String::as_str)));
+    /// The node's problems: an eviction, stuck threads and tasks, and the driver's faults.
+    fn problems(&self) -> Vec<Problem> {
+        use ProblemKind::{Evicted, Network, Records, Storage};
+        let evicted = self.check_member().err();
+        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, CHECK_DISK);
         let [writing, reading] = self.records.progress();
-        let restart = "restart the daemon, and report this with its log";
-        [
-            evicted,
-            stuck("storage", "the disk has not finished a write", self.storage.progress(), CHECK_DISK),
-            refused("storage", "writes", gauges.storage_fault),
-            gauges.unsaved.and_then(|(at, why)| unsaved(at, why, clock::now())),
-            stuck("records", "the disk has not finished a write of DHT records", writing, CHECK_DISK),
-            stuck("records", "the disk has not finished a read of DHT records", reading, CHECK_DISK),
-            refused("storage", "changes of the member list", gauges.members_fault),
-            refused("records", "DHT records", gauges.records_fault),
-            gauges.members_partial_since.and_then(|since| partial_members(clock::now().since(since))),
-            crate::tasks::health::sync_stuck(&gauges.stuck_peers),
-            stuck("node", "the task that owns the node has not run", &self.driving, restart),
-            self.network.as_ref().and_then(|network| {
-                let what = "the task that owns the connections has not run";
-                stuck("network", what, network.progress(), restart)
-            }),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        let problems = [
+            evicted
+                .map(|why| Problem::new(Evicted, why.message, why.tries.last().map_or("", String::as_str))),
+            disk(Storage, self.storage.progress(), "the disk has not finished a write"),
+            disk(Records, writing, "the disk has not finished a write of DHT records"),
+            disk(Records, reading, "the disk has not finished a read of DHT records"),
+        ];
+        let network = self.network.as_ref().and_then(|network| {
+            let message = "the task that owns the connections has not run";
+            Problem::if_stuck(Network, network.progress(), message, RESTART)
+        });
+        let faults = health::faults(&lock(&self.gauges), clock::now());
+        problems.into_iter().flatten().chain(faults).chain(self.driver_stuck()).chain(network).collect()
     }
 
-    /// Whether the node answers. One that hangs would keep a client waiting for ever.
+    fn driver_stuck(&self) -> Option<Problem> {
+        Problem::if_stuck(
+            ProblemKind::Node,
+            &self.driving,
+            "the task that owns the node has not run",
+            RESTART,
+        )
+    }
+
+    /// Checks that the driver runs. A request to a stuck driver would wait forever.
     ///
     /// # Errors
-    /// For how long it has not run.
+    /// `timeout`, with the time for which it has not run.
     pub(crate) fn check_responsive(&self) -> Result<(), Failure> {
-        let Some(lasted) = self.driving.stuck() else { return Ok(()) };
-        let message = format!("the task that owns the node has not run for {}", span(lasted));
-        Err(Failure::new(Kind::Timeout, message).hint("restart the daemon, and report this with its log"))
+        self.driver_stuck()
+            .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART)))
     }
 
     /// Ends the node and returns when the store is closed.
@@ -421,20 +456,18 @@ impl Engine {
         how
     }
 
-    /// Becomes `Some` when the node has stopped.
-    pub(crate) fn watch_stopped(&self) -> watch::Receiver<Option<StopReason>> {
-        self.stopped.clone()
-    }
-
     /// Whether the node has stopped.
     pub(crate) fn has_stopped(&self) -> bool {
         self.stopped.borrow().is_some()
     }
 
-    async fn stopped(&self) -> StopReason {
+    /// Waits until the driver has stopped. The future doesn't keep the engine alive.
+    pub(crate) fn stopped(&self) -> impl Future<Output = StopReason> + use<> {
         let mut stopped = self.stopped.clone();
-        let how = stopped.wait_for(Option::is_some).await.map(|how| how.clone());
-        how.ok().flatten().unwrap_or_else(|| StopReason::Failed("the driver task panicked".into()))
+        async move {
+            let reason = stopped.wait_for(Option::is_some).await.map(|reason| reason.clone());
+            reason.ok().flatten().unwrap_or_else(|| StopReason::Failed("the driver task panicked".into()))
+        }
     }
 
     /// Sends a command of the driver that has no answer.

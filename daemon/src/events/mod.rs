@@ -62,7 +62,7 @@ impl EventSink {
         EventSink { listeners, state, file: Some(Arc::new(Mutex::new(file))) }
     }
 
-    pub(crate) fn listeners(&self) -> &EventBus {
+    pub(crate) fn bus(&self) -> &EventBus {
         &self.listeners
     }
 

@@ -4,7 +4,7 @@
 //! their ids, in every table, log and event. Commands take that label, and also any part that means one member only.
 
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Name, NodeId};
+use chinwag_base::{Key, Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Characters of the id in a label. Of 58 kinds each, so chance does not give two bearers of one name the same.
@@ -106,6 +106,12 @@ pub(crate) fn find(members: &[(NodeId, String)], typed: &str) -> Result<NodeId, 
     }
     let message = format!("{} means {} members", typed.escape_debug(), meant.len());
     Err(Failure::new(Kind::BadRequest, message).hint(format!("one of {}", labels.join(", "))))
+}
+
+/// A key as the arguments of a command: its root, and `--field NAME` for each field.
+pub(crate) fn in_command(key: &Key) -> String {
+    let fields: String = key.fields().map(|name| format!(" --field {name}")).collect();
+    format!("{}{fields}", key.root_str())
 }
 
 #[cfg(test)]

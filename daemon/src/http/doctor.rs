@@ -2,8 +2,8 @@
 
 use super::{Answered, Daemon, Reply};
 use crate::doctor::{examine_home, examine_machine, live};
-use crate::handle::Shared;
-use crate::tasks::health::CHECK_DISK;
+use crate::engine;
+use crate::engine::health::CHECK_DISK;
 use axum::extract::State;
 use chinwag_api::{Doctor, Failure, Finding, Kind};
 use std::time::Duration;
@@ -18,17 +18,17 @@ pub(super) async fn doctor(State(daemon): Daemon) -> Answered<Doctor> {
     let mut findings = home?;
     findings.extend(examine_machine());
     findings.extend(live?);
-    Ok(Reply(Doctor::new(Some(daemon.name.to_string()), daemon.home.dir().to_owned(), findings)))
+    Ok(Reply(Doctor::new(Some(daemon.name().to_string()), daemon.home().dir().to_owned(), findings)))
 }
 
 /// Examines the data directory. That waits for the disk, which may hang: then the finding says so, and no further
 /// examination begins until this one ends.
-async fn home(daemon: &Shared) -> Result<Vec<Finding>, Failure> {
+async fn home(daemon: &engine::State) -> Result<Vec<Finding>, Failure> {
     let hangs = || vec![Finding::bad("disk", "the disk of the data directory does not answer", CHECK_DISK)];
-    let Ok(alone) = timeout(HOME_WITHIN, daemon.examining.clone().lock_owned()).await else {
+    let Ok(alone) = timeout(HOME_WITHIN, daemon.locks().doctor.clone().lock_owned()).await else {
         return Ok(hangs());
     };
-    let data = daemon.home.dir().to_owned();
+    let data = daemon.home().dir().to_owned();
     let examined = tokio::task::spawn_blocking(move || {
         let _alone = alone;
         examine_home(&data)

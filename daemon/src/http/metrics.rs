@@ -3,9 +3,9 @@
 
 use super::{Daemon, Refused};
 use crate::engine::gauges::Gauges;
+use crate::engine::health::{Problem, ProblemKind};
 use crate::events::Reporter;
 use crate::ops::read::{Seen, standings};
-use crate::tasks::health::{self, Trouble};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -13,7 +13,6 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
 use chinwag_node::Node;
-use chinwag_os::clock;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
@@ -27,15 +26,15 @@ use std::time::Duration;
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 pub(super) async fn metrics(State(daemon): Daemon) -> Result<Response, Refused> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let gauges = engine.gauges();
-    let meter = engine.storage.meter().clone();
-    let troubles: Vec<&str> = health::troubles(&daemon).await.iter().map(Trouble::kind).collect();
-    let uptime = clock::now().since(daemon.started);
+    let meter = engine.storage().meter().clone();
+    let problems: Vec<ProblemKind> = daemon.problems().await.iter().map(Problem::kind).collect();
+    let uptime = daemon.uptime();
     let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
         of_process(&mut registry, uptime);
-        of_health(&mut registry, &troubles);
+        of_health(&mut registry, &problems);
         of_members(&mut registry, node, reporter, now);
         of_state(&mut registry, node, reporter, now, &gauges);
         meter.register(&mut registry);
@@ -58,16 +57,16 @@ fn of_process(registry: &mut Registry, uptime: Duration) {
     registry.register_with_unit("uptime", help, Unit::Seconds, ConstGauge::new(uptime.as_secs_f64()));
 }
 
-fn of_health(registry: &mut Registry, troubles: &[&str]) {
+fn of_health(registry: &mut Registry, problems: &[ProblemKind]) {
     let mut gauge = |name: &str, help: &str, is_so: bool| {
         registry.register(name, help, ConstGauge::new(i64::from(is_so)));
     };
-    gauge("healthy", "1 if the daemon can do its work, as /healthz says it, else 0", troubles.is_empty());
-    gauge("storage_healthy", "1 if the disk takes writes, else 0", !troubles.contains(&"storage"));
+    gauge("healthy", "1 if the daemon can do its work, as /healthz says it, else 0", problems.is_empty());
+    gauge("storage_healthy", "1 if the disk takes writes, else 0", !problems.contains(&ProblemKind::Storage));
     gauge(
         "records_healthy",
         "1 if the disk takes and gives DHT records, else 0",
-        !troubles.contains(&"records"),
+        !problems.contains(&ProblemKind::Records),
     );
 }
 

@@ -6,6 +6,7 @@ mod connections;
 mod doctor;
 mod metrics;
 mod room;
+mod socket;
 mod stream;
 
 pub(crate) use crate::ops::dht::ask_owners;
@@ -14,8 +15,8 @@ pub(crate) use crate::ops::read::{cell_of, content, page};
 pub(crate) use crate::ops::write::{commit, write_failure};
 pub(crate) use room::Room;
 
+use crate::engine;
 use crate::events::LogEvent;
-use crate::handle::Shared;
 use crate::ops::{convergence, dht, diff, grants, history, lab, members, overlay, read, store, trace, write};
 use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
@@ -51,17 +52,17 @@ pub(crate) fn bind(path: &Path) -> Result<UnixListener, Failure> {
 
 /// Serves the API until the task is aborted, on a new socket whenever the old one is deleted: the runtime directory of a session
 /// disappears when its user logs out.
-pub(crate) async fn serve(shared: Arc<Shared>, mut listener: UnixListener) {
+pub(crate) async fn serve(shared: Arc<engine::State>, mut listener: UnixListener) {
     loop {
         tokio::select! {
-            () = connections::serve(listener, router(shared.clone()), shared.log.clone()) => return,
-            () = shared.socket_deleted() => {}
+            () = connections::serve(listener, router(shared.clone()), shared.events().clone()) => return,
+            () = socket::deleted(&shared) => {}
         }
-        listener = shared.claim_again().await;
+        listener = socket::claim_again(&shared).await;
     }
 }
 
-fn router(shared: Arc<Shared>) -> Router {
+fn router(shared: Arc<engine::State>) -> Router {
     Router::new()
         .route(paths::ROOT, get(index))
         .route(paths::V1, get(index))
@@ -137,17 +138,17 @@ const OPEN_TO_FORMER_MEMBERS: &[&str] = &[
 /// Refuses all other paths on a daemon that is no longer a member.
 async fn members_only(State(daemon): Daemon, request: Request, next: Next) -> Result<Response, Refused> {
     if !OPEN_TO_FORMER_MEMBERS.contains(&request.uri().path()) {
-        daemon.member().await?;
+        daemon.member_engine().await?;
     }
     Ok(next.run(request).await)
 }
 
 async fn answer(State(daemon): Daemon, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let response = room::charge(&daemon.answers, next.run(request).await).await;
-    if daemon.log.is_enabled(Level::Debug) {
+    let response = room::charge(daemon.answers(), next.run(request).await).await;
+    if daemon.events().is_enabled(Level::Debug) {
         let row = LogEvent::new(Level::Debug, "api.call").with("call", format!("{method} {}", uri.path()));
-        daemon.log.emit(row.with("status", response.status().as_u16()));
+        daemon.events().emit(row.with("status", response.status().as_u16()));
     }
     response
 }
@@ -227,7 +228,7 @@ impl IntoResponse for Refused {
 pub(crate) type Answered<T> = Result<Reply<T>, Refused>;
 
 /// Members by state.
-pub(crate) async fn members(shared: &Shared) -> Result<chinwag_api::Counts, Failure> {
+pub(crate) async fn members(shared: &engine::State) -> Result<chinwag_api::Counts, Failure> {
     Ok(read::seen(shared).await?.members)
 }
 
@@ -249,7 +250,7 @@ pub(crate) fn parse_query<T: DeserializeOwned>(request: &axum::http::Uri) -> Res
     )
 }
 
-pub(crate) type Daemon = State<Arc<Shared>>;
+pub(crate) type Daemon = State<Arc<engine::State>>;
 
 /// The end of a path: a member's name, a key or a hash.
 pub(crate) struct Segment(pub(crate) String);

@@ -4,7 +4,7 @@
 //! clients that wait hold what they have already.
 
 use super::Refused;
-use crate::handle::Shared;
+use crate::engine::State;
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -92,11 +92,11 @@ impl Deref for Text {
     }
 }
 
-impl FromRequest<Arc<Shared>> for Text {
+impl FromRequest<Arc<State>> for Text {
     type Rejection = Refused;
 
-    async fn from_request(request: Request, daemon: &Arc<Shared>) -> Result<Self, Refused> {
-        Ok(receive(request.into_body(), &daemon.requests).await?)
+    async fn from_request(request: Request, daemon: &Arc<State>) -> Result<Self, Refused> {
+        Ok(receive(request.into_body(), daemon.requests()).await?)
     }
 }
 

@@ -5,8 +5,8 @@
 
 use super::room::held;
 use super::{Daemon, Refused, parse_query};
+use crate::engine;
 use crate::events::bus::{Missed, Subscription, encode};
-use crate::handle::Shared;
 use crate::ops::read::{parse_pattern, shown};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -37,9 +37,9 @@ pub(super) async fn watch(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -
     // The last position that a returning client has read. A browser sends it in a header, by itself.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     let after = query.after.or_else(|| header.map(|id| Position(id.to_owned())));
-    let here = daemon.listeners.changes();
+    let here = daemon.bus().changes();
     let ready_at = here.offset();
-    let (changes, next) = match after.map(|position| daemon.listeners.changes_after(&position)).transpose()? {
+    let (changes, next) = match after.map(|position| daemon.bus().changes_after(&position)).transpose()? {
         None => (here, Next::Changes { ready_at: Some(ready_at) }),
         Some(Ok(earlier)) => (earlier, Next::Changes { ready_at: Some(ready_at) }),
         Some(Err(why)) => (here, Next::Reset(why)),
@@ -51,8 +51,8 @@ pub(super) async fn watch(State(daemon): Daemon, headers: HeaderMap, uri: Uri) -
 pub(super) async fn events(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
     let EventsQuery { level, since_unix_ms } = parse_query(&uri)?;
     let (past, events) =
-        daemon.log.read(level.unwrap_or(Level::Trace), since_unix_ms.map(WallTime::from_unix_ms));
-    let ready = encode(READY, &Ready { name: daemon.name.to_string(), position: None }, None);
+        daemon.events().read(level.unwrap_or(Level::Trace), since_unix_ms.map(WallTime::from_unix_ms));
+    let ready = encode(READY, &Ready { name: daemon.name().to_string(), position: None }, None);
     let events = stream::unfold(events, |mut events| async {
         let frame = match timeout_at(Instant::now() + KEEP_ALIVE, events.next()).await {
             Err(_) => COMMENT,
@@ -79,7 +79,7 @@ fn missed_text(Missed(missed): Missed) -> String {
 
 /// What one client watches, and how far it is.
 struct Watcher {
-    daemon: Arc<Shared>,
+    daemon: Arc<engine::State>,
     pattern: Pattern,
     changes: Subscription,
     next: Next,
@@ -109,7 +109,7 @@ impl Watcher {
                 }
                 Next::Changes { .. } => match timeout_at(quiet_until, self.changes.next()).await {
                     // A former member receives no changes. The client reconnects, and gets the error.
-                    Err(_) => return self.daemon.member().await.ok().map(|_| COMMENT),
+                    Err(_) => return self.daemon.member_engine().await.ok().map(|_| COMMENT),
                     Ok(told) => match told? {
                         Ok(told) if self.pattern.matches(told.subject()) => return Some(told.frame()),
                         Ok(_) => {}
@@ -118,7 +118,7 @@ impl Watcher {
                 },
                 Next::Reset(why) => {
                     let frame = reset(std::mem::take(why));
-                    self.changes = self.daemon.listeners.changes();
+                    self.changes = self.daemon.bus().changes();
                     let changes_to = self.changes.offset();
                     self.next =
                         Next::Cells { read: VecDeque::new(), changes_to, after: None, is_last: false };
@@ -157,7 +157,7 @@ impl Watcher {
                         }
                     };
                     let read = page.cells.into_iter().map(frame).collect();
-                    let changes_to = self.daemon.listeners.changes().offset();
+                    let changes_to = self.daemon.bus().changes().offset();
                     self.next = Next::Cells { read, changes_to, after: page.last, is_last: page.is_last };
                 }
             }
@@ -165,15 +165,15 @@ impl Watcher {
     }
 
     fn ready(&self) -> Bytes {
-        let position = self.daemon.listeners.position(self.changes.offset());
-        let ready = Ready { name: self.daemon.name.to_string(), position: Some(position.clone()) };
+        let position = self.daemon.bus().position(self.changes.offset());
+        let ready = Ready { name: self.daemon.name().to_string(), position: Some(position.clone()) };
         encode(READY, &ready, Some(&position)).into()
     }
 
     /// The cells after a key, as many as one client may make the daemon hold.
     async fn page(&self, after: Option<String>) -> Option<Page> {
-        let engine = self.daemon.running().await.ok()?;
-        let (pattern, answers) = (self.pattern.clone(), self.daemon.answers.clone());
+        let engine = self.daemon.engine().await.ok()?;
+        let (pattern, answers) = (self.pattern.clone(), self.daemon.answers().clone());
         let page = engine.query(move |node, reporter, _| {
             let mut page = Page { cells: Vec::new(), last: after.clone(), is_last: false };
             let (mut bytes, mut values) = (0, 0);

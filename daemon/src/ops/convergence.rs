@@ -22,7 +22,7 @@ pub(crate) async fn convergence(State(daemon): Daemon, uri: Uri) -> Answered<Con
     let since = clock::now();
     let mut pause = Duration::from_millis(2);
     loop {
-        let engine = daemon.running().await?;
+        let engine = daemon.engine().await?;
         engine.check_member()?;
         engine.send(Command::Input(Input::CompareAll { since }.into()))?;
         let reply = engine.query(move |node, reporter, now| look(node, reporter, online, since, now)).await?;

@@ -46,7 +46,7 @@ pub(crate) async fn write(State(daemon): Daemon, body: Text) -> Answered<DhtWrit
     };
     let expires = end(request.expires_ms)?;
     let quorum = request.quorum.map(|n| n as usize);
-    let engine = daemon.member().await?;
+    let engine = daemon.member_engine().await?;
     let ask = Ask::Put { key: key.clone(), edit, expires, quorum };
     let told = Told::ask(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = told.outcome()? else { unreachable!("a put is stored") };
@@ -77,7 +77,7 @@ fn unasked_names(
 pub(crate) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtCell> {
     let key = parse_key(&key)?;
     let query: DhtCellQuery = parse_query(&uri)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let wanted = RecordKey::Cell(key.clone());
     let ask = Ask::Get { key: wanted.clone(), quorum: query.quorum.map(|n| n as usize) };
     let told = Told::ask(&engine, ask, wanted, query.timeout_ms).await?;
@@ -109,12 +109,12 @@ pub(crate) async fn cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri)
 
 pub(crate) async fn find_cell(State(daemon): Daemon, Segment(key): Segment, uri: Uri) -> Answered<DhtFound> {
     let key = RecordKey::Cell(parse_key(&key)?);
-    find(&*daemon.running().await?, key, &uri).await
+    find(&*daemon.engine().await?, key, &uri).await
 }
 
 pub(crate) async fn find_blob(State(daemon): Daemon, Segment(hash): Segment, uri: Uri) -> Answered<DhtFound> {
     let key = RecordKey::Blob(parse_hash(&hash)?);
-    find(&*daemon.running().await?, key, &uri).await
+    find(&*daemon.engine().await?, key, &uri).await
 }
 
 async fn find(engine: &Engine, key: RecordKey, uri: &Uri) -> Answered<DhtFound> {
@@ -147,7 +147,7 @@ pub(crate) async fn put_blob(State(daemon): Daemon, uri: Uri, body: Text) -> Ans
     let hash = BlobHash::of(&body);
     let quorum = query.quorum.map(|n| n as usize);
     let ask = Ask::PutBlob { bytes: (&*body).into(), expires, quorum };
-    let engine = daemon.member().await?;
+    let engine = daemon.member_engine().await?;
     let told = Told::ask(&engine, ask, RecordKey::Blob(hash), query.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = told.outcome()? else { unreachable!("a put is stored") };
     Ok(Reply(DhtBlob {
@@ -167,12 +167,12 @@ pub(crate) async fn blob(
     let hash = parse_hash(&hash)?;
     let query: DhtTimeQuery = parse_query(&uri)?;
     let key = RecordKey::Blob(hash);
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let told = Told::ask(&engine, Ask::Get { key: key.clone(), quorum: None }, key, query.timeout_ms).await?;
     let found = match told.outcome()? {
         Outcome::Found(Some(Record { content: Content::Blob(bytes), .. })) => Some(bytes.to_vec()),
         // What came in through this daemon's own open door is kept apart, and is no member's record.
-        _ => match engine.open_door.as_ref().and_then(|door| door.get(&hash)) {
+        _ => match engine.kad_gateway().and_then(|door| door.get(&hash)) {
             Some(bytes) => Some(bytes.to_vec()),
             // A daemon that has just joined may not know the owners yet, and those that it knows may.
             None => engine.find_blob(hash).await,
@@ -193,7 +193,7 @@ pub(crate) async fn records(State(daemon): Daemon, uri: Uri) -> Answered<DhtReco
     let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
     let after = query.after.as_deref().map(parse_place).transpose()?;
     let prefix = query.prefix.unwrap_or_default();
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     Ok(Reply(engine.query(move |node, reporter, _| page(node, reporter, after, &prefix, limit)).await?))
 }
 

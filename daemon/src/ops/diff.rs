@@ -42,7 +42,7 @@ pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answe
             state: member.state,
         })
     };
-    Ok(Reply(daemon.running().await?.query(look).await??))
+    Ok(Reply(daemon.engine().await?.query(look).await??))
 }
 
 /// A peer's clock is remembered as long as it is connected.

@@ -26,10 +26,7 @@ use tokio::time::{Instant, sleep};
 const INFORMED_WITHIN: Duration = Duration::from_secs(1);
 
 fn papers(engine: &Engine) -> Result<&Papers, Failure> {
-    engine
-        .papers
-        .as_ref()
-        .ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
+    engine.papers().ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
 }
 
 /// All members and former members, with the grants that they show.
@@ -51,7 +48,7 @@ async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, F
             };
             let members = engine.query(look).await?.into_iter();
             // The root's word also counts for a node that others have evicted, and makes this node an admin.
-            let roll = engine.authorizer.roll();
+            let roll = engine.authorizer().roll();
             let evicted = roll.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
             let absent: BTreeMap<NodeId, String> =
                 members.chain(evicted).filter(|(_, name)| *name == member).collect();
@@ -64,9 +61,9 @@ async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, F
 }
 
 pub(crate) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     papers(&engine)?;
-    let (members, roll) = (shown(&engine).await?, engine.authorizer.roll());
+    let (members, roll) = (shown(&engine).await?, engine.authorizer().roll());
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
         Some((name, _)) => name.to_string(),
@@ -125,10 +122,10 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
 
 pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
     let request: GrantRequest = parse(&body)?;
-    let engine = daemon.member().await?;
+    let engine = daemon.member_engine().await?;
     let overlay = papers(&engine)?;
     let Named { name, id } = find(&engine, request.member.clone(), "grant").await?;
-    let (members, mut roll, now) = (shown(&engine).await?, engine.authorizer.roll(), clock::wall());
+    let (members, mut roll, now) = (shown(&engine).await?, engine.authorizer().roll(), clock::wall());
     let shown = members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == id);
     let Some((shown, before)) = shown.and_then(|shown| Some((shown, current(&roll, shown, now)?.clone())))
     else {
@@ -137,7 +134,7 @@ pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
             .into());
     };
     let (role, until) = changed_terms(&name, &before, &request, now)?;
-    let grant = engine.authorizer.issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
+    let grant = engine.authorizer().issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
     let mut notices = vec![Arc::new(Notice::Grant(grant.clone()))];
     // The member will show the new grant. The others still need the old one if it lasts longer, or was one to write.
     if !includes(&grant, shown) {
@@ -152,7 +149,7 @@ pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRo
             .into());
     }
     engine.send(Command::Input(Input::Notices(notices).into()))?;
-    let by = engine.keypair.id();
+    let by = engine.id();
     let by = engine.query(move |_, reporter, _| reporter.name(&by)).await?;
     Ok(Reply(row(name, &grant, by)))
 }
@@ -196,7 +193,7 @@ pub(crate) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
 }
 
 fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
-    let role = engine.authorizer.grant().role();
+    let role = engine.authorizer().grant().role();
     let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
     match why {
         GrantError::TooDeep => failure.because(why.to_string()),
@@ -206,10 +203,10 @@ fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
 
 pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted> {
     let EvictRequest { member, root, renew, readmit, dry_run } = parse(&body)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let overlay = papers(&engine)?;
     let Named { name, id } = find(&engine, member, "evict").await?;
-    if id == engine.keypair.id() {
+    if id == engine.id() {
         return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave").into());
     }
     let root = root.map(|code| parse_root(&code, overlay)).transpose()?;
@@ -274,8 +271,8 @@ fn signed(
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
 ) -> Result<(Vec<Arc<Notice>>, Vec<Renewed>), Failure> {
-    let (now, me) = (clock::wall(), &engine.keypair);
-    let own = engine.authorizer.grant();
+    let (now, me) = (clock::wall(), engine.keypair());
+    let own = engine.authorizer().grant();
     let known = members.iter().find(|(_, grant)| grant.node() == id);
     let label = known.map_or_else(
         || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
@@ -288,7 +285,7 @@ fn signed(
             not_admin(engine, overlay, why).hint(with_code)
         })?,
     };
-    let before = engine.authorizer.roll();
+    let before = engine.authorizer().roll();
     let mut after = before.clone();
     let eviction = Arc::new(Notice::Eviction(eviction));
     after

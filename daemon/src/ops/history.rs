@@ -12,16 +12,16 @@ use chinwag_node::Node;
 pub(crate) async fn history(State(daemon): Daemon, uri: Uri) -> Answered<History> {
     let query: HistoryQuery = parse_query(&uri)?;
     let since =
-        query.after.zip(query.rows).and_then(|(after, rows)| daemon.history.ring().since(after, rows));
+        query.after.zip(query.rows).and_then(|(after, rows)| daemon.history().ring().since(after, rows));
     if let Some(since) = since {
         return Ok(Reply(History::Since(since)));
     }
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let (ids, mut whole) = {
-        let ring = daemon.history.ring();
+        let ring = daemon.history().ring();
         let whole = WholeHistory {
-            name: daemon.name.to_string(),
-            generation: engine.generation,
+            name: daemon.name().to_string(),
+            generation: engine.generation(),
             rows_rev: ring.rows_rev(),
             seconds: ring.seconds(),
             minutes: ring.minutes(),
@@ -40,5 +40,5 @@ pub(crate) async fn writes(State(daemon): Daemon, uri: Uri) -> Answered<Writes> 
     let query: WritesQuery = parse_query(&uri)?;
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
     let look = move |node: &Node, reporter: &Reporter, _| reporter.latest(limit, node);
-    Ok(Reply(daemon.running().await?.query(look).await?))
+    Ok(Reply(daemon.engine().await?.query(look).await?))
 }

@@ -1,7 +1,7 @@
 //! Leaving an overlay for good: the request to the node, its errors, and the data directory afterwards.
 
 use crate::engine::Engine;
-use crate::handle::Shared;
+use crate::engine::State;
 use chinwag_api::{Failure, HandOver, Kind, LeaveReply};
 use chinwag_base::{OverlayName, Role};
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
@@ -16,16 +16,16 @@ const FORCE: &str = "to leave without a hand-over: chinwag leave --force";
 /// # Errors
 /// If the daemon has no overlay, or the hand-over fails without `force`. The daemon goes on then.
 pub(crate) async fn leave(
-    daemon: &Shared,
+    daemon: &State,
     force: bool,
     timeout: Option<Duration>,
 ) -> Result<LeaveReply, Failure> {
-    let engine = daemon.running().await?;
-    let Some(papers) = &engine.papers else {
+    let engine = daemon.engine().await?;
+    let Some(papers) = engine.papers() else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
     // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
-    if !force && engine.authorizer.roll().leave(&engine.keypair.id()).is_none() {
+    if !force && engine.authorizer().roll().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE))?;
     }
     let until = timeout.map(|timeout| clock::now() + timeout);
@@ -38,12 +38,12 @@ pub(crate) async fn leave(
         (_, error) => failure(error, &papers.name),
     })?;
     Ok(LeaveReply {
-        name: daemon.name.to_string(),
+        name: daemon.name().to_string(),
         pid: std::process::id(),
         confirmed: is_confirmed,
         lost_writes: lost.writes,
         lost_records: lost.records,
-        archive: daemon.home.archive_path(engine.keypair.id()),
+        archive: daemon.home().archive_path(engine.id()),
     })
 }
 

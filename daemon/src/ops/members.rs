@@ -22,7 +22,7 @@ use std::time::Duration;
 
 pub(crate) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members> {
     let MembersQuery { all } = parse_query(&uri)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let connections = engine.gauges().connections;
     let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let standings = standings(node);
@@ -165,7 +165,7 @@ pub(crate) const fn state(state: Standing) -> MemberState {
 }
 
 pub(crate) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> Answered<Explained> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let connections = engine.gauges().connections;
     let look = move |node: &Node, reporter: &Reporter, now: Moment| {
         let id = meant(node, reporter, now, &name)
@@ -234,7 +234,7 @@ fn is_prefix(typed: &str, name: &str) -> bool {
 }
 
 pub(crate) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let ask = |request| chinwag_membership::Input::Reach { request };
     let Answer::Membership(chinwag_membership::Reply::Reached(reached)) = engine.call(ask).await? else {
         unreachable!("`Reach` is answered by `Reached`")

@@ -2,9 +2,10 @@
 
 use super::grants::check_end;
 use super::read::{overlay, seen};
+use crate::engine;
+use crate::engine::ExistingStore;
 use crate::engine::{StopMode, StopReason};
 use crate::events::Reporter;
-use crate::handle::{ExistingStore, Shared};
 use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::Redeemed;
 use crate::net::transport::admission::Admission;
@@ -35,13 +36,13 @@ const MEET_WITHIN: Duration = Duration::from_secs(10);
 
 pub(crate) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitReply> {
     let request: InitRequest = parse(&body)?;
-    let _alone = daemon.entering.lock().await;
-    let (papers, root) = daemon.home.found(request.name, request.keep_root, clock::entropy)?;
+    let _alone = daemon.locks().join.lock().await;
+    let (papers, root) = daemon.home().found(request.name, request.keep_root, clock::entropy)?;
     daemon.restart(&papers, None, ExistingStore::Keep).await?;
     Ok(Reply(InitReply {
         overlay: Overlay { name: papers.name.clone(), id: papers.overlay() },
-        name: daemon.name.to_string(),
-        id: daemon.running().await?.keypair.id(),
+        name: daemon.name().to_string(),
+        id: daemon.engine().await?.id(),
         root: root.to_string(),
     }))
 }
@@ -55,13 +56,13 @@ pub(crate) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
     check_end(role, request.for_s)?;
     let offer = Offer { role, for_ms: request.for_s.map(|s| s.saturating_mul(1_000)) };
     let invite = make_invite(&daemon, uses, life, offer).await?;
-    let overlay = overlay(&*daemon.running().await?)
+    let overlay = overlay(&*daemon.engine().await?)
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "the daemon has left the overlay meanwhile"))?;
     let look = |node: &Node, reporter: &Reporter, now| {
         let admins = node.membership().members(now).filter(|m| m.state.is_present() && m.role == Role::Admin);
         admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| reporter.name(&m.id)).collect()
     };
-    let open_admins = daemon.running().await?.query(look).await?;
+    let open_admins = daemon.engine().await?.query(look).await?;
     Ok(Reply(InviteReply {
         token: invite.to_string(),
         overlay,
@@ -77,7 +78,7 @@ pub(crate) async fn invite(State(daemon): Daemon, body: Text) -> Answered<Invite
 
 /// Opens an invite, durably, and gives the token's content.
 pub(crate) async fn make_invite(
-    daemon: &Arc<Shared>,
+    daemon: &Arc<engine::State>,
     uses: u32,
     life: Duration,
     offer: Offer,
@@ -92,14 +93,14 @@ pub(crate) async fn make_invite(
             format!("an invite is valid for a second at least and {days} days at most"),
         ));
     }
-    let engine = daemon.running().await?;
-    let papers = engine.papers.as_ref().ok_or_else(|| {
+    let engine = daemon.engine().await?;
+    let papers = engine.papers().ok_or_else(|| {
         Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet")
             .hint("chinwag init NAME    makes one")
             .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
     })?;
     engine.check_member()?;
-    let own = engine.authorizer.grant().role();
+    let own = engine.authorizer().grant().role();
     if own != Role::Admin {
         return Err(Failure::new(Kind::NotAdmin, format!("this node's role in {} is {own}", papers.name))
             .because("only an admin can invite")
@@ -111,7 +112,7 @@ pub(crate) async fn make_invite(
             .hint("start another member, which sends the list")
             .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
     }
-    if !engine.authorizer.roll().has_capacity() {
+    if !engine.authorizer().roll().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", papers.name))
             .because("it has stored so many removals that those of further members might not fit")
             .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
@@ -150,19 +151,19 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
     let started = Instant::now();
     let invite = crate::config::parse_invite(&request.token)?;
     let within = request.timeout_ms.map_or(JOIN_WITHIN, Duration::from_millis);
-    let _alone = daemon.entering.lock().await;
-    let engine = daemon.running().await?;
-    if let Some(papers) = &engine.papers {
+    let _alone = daemon.locks().join.lock().await;
+    let engine = daemon.engine().await?;
+    if let Some(papers) = engine.papers() {
         if !invite.is_to(papers.overlay()) {
-            return Err(is_foreign(&daemon.home, papers, &invite).into());
+            return Err(is_foreign(daemon.home(), papers, &invite).into());
         }
         if engine.check_member().is_err() {
             return rejoin(&daemon, papers, invite, within, started).await;
         }
         // A member already, which may have lost its way: the invite has the address of another one.
-        let inviter = find_inviter(&daemon.home, &invite, within).await?;
-        let engine = daemon.running().await?;
-        if inviter == engine.keypair.id() {
+        let inviter = find_inviter(daemon.home(), &invite, within).await?;
+        let engine = daemon.engine().await?;
+        if inviter == engine.id() {
             return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
                 .hint("run the same command on the machine that is to join")
                 .into());
@@ -177,7 +178,7 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
     }
     refuse_keys(&daemon, request.leave_keys).await?;
     let Redeemed { grant, inviter, address } =
-        ask(&daemon.home.keypair(clock::entropy)?, &invite, within).await?;
+        ask(&daemon.home().keypair(clock::entropy)?, &invite, within).await?;
     // Clients may have written while the inviter was asked.
     refuse_keys(&daemon, request.leave_keys).await?;
     let store = if request.leave_keys { ExistingStore::SetAside } else { ExistingStore::Keep };
@@ -188,43 +189,43 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
 
 /// A former member joins again with a new key and an empty store. Its unsent writes go to a file.
 async fn rejoin(
-    daemon: &Arc<Shared>,
+    daemon: &Arc<engine::State>,
     papers: &Papers,
     invite: Invite,
     within: Duration,
     started: Instant,
 ) -> Answered<JoinReply> {
     let key = Keypair::from_secret(clock::entropy());
-    let own_writes = OwnWrites::read(&*daemon.running().await?, daemon.home.dir()).await?;
+    let own_writes = OwnWrites::read(&*daemon.engine().await?, daemon.home().dir()).await?;
     let Redeemed { grant, inviter, address } = ask(&key, &invite, within).await?;
     own_writes.save()?;
     // Before the new grant is stored: after a crash in between, a member would send the old store's writes.
-    daemon.home.set_databases_aside()?;
-    daemon.home.change_key(&key)?;
+    daemon.home().set_databases_aside()?;
+    daemon.home().change_key(&key)?;
     let papers = Papers { name: papers.name.clone(), grant };
     daemon.restart(&papers, Some((inviter, invite.addresses)), ExistingStore::Keep).await?;
     let Reply(reply) = joined(daemon, inviter, Some(address), started).await?;
-    let unsent = own_writes.keep_unsent(&*daemon.running().await?).await?;
+    let unsent = own_writes.keep_unsent(&*daemon.engine().await?).await?;
     Ok(Reply(JoinReply { unsent, ..reply }))
 }
 
-async fn refuse_keys(daemon: &Shared, leave_keys: bool) -> Result<(), Failure> {
+async fn refuse_keys(daemon: &engine::State, leave_keys: bool) -> Result<(), Failure> {
     match seen(daemon).await?.keys {
         0 => Ok(()),
         _ if leave_keys => Ok(()),
-        keys => Err(has_keys(&daemon.home, keys as usize)),
+        keys => Err(has_keys(daemon.home(), keys as usize)),
     }
 }
 
 async fn joined(
-    daemon: &Arc<Shared>,
+    daemon: &Arc<engine::State>,
     inviter: NodeId,
     address: Option<Address>,
     started: Instant,
 ) -> Answered<JoinReply> {
     meet(daemon, inviter).await?;
     let seen = seen(daemon).await?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
     let overlay = overlay(&engine).ok_or_else(|| {
         Failure::new(Kind::Internal, "the join has succeeded, and the daemon has no overlay")
@@ -240,10 +241,10 @@ async fn joined(
 }
 
 /// Waits until the inviter's state is ours too. It is no failure if that takes longer: the join stands.
-async fn meet(daemon: &Shared, inviter: NodeId) -> Result<(), Failure> {
+async fn meet(daemon: &engine::State, inviter: NodeId) -> Result<(), Failure> {
     let by = Instant::now() + MEET_WITHIN;
     while Instant::now() < by {
-        let engine = daemon.member().await?;
+        let engine = daemon.member_engine().await?;
         if engine
             .query(move |node, _, _| node.gossip().peers().any(|p| p.peer == inviter && p.in_step))
             .await?
@@ -261,21 +262,21 @@ pub(crate) async fn leave(State(daemon): Daemon, body: Text) -> Answered<LeaveRe
 }
 
 pub(crate) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
-    Ok(Reply(crate::ops::leave::hand_over(&*daemon.running().await?).await?))
+    Ok(Reply(crate::ops::leave::hand_over(&*daemon.engine().await?).await?))
 }
 
 pub(crate) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
     let StopRequest { restart } = parse(&body)?;
     let (verb, ending) = if restart { ("restart", StopMode::Restart) } else { ("stop", StopMode::Stop) };
     if let Some(command) = service::systemctl(verb) {
-        let message = format!("{} is a systemd service, which only systemd can {verb}", daemon.name);
+        let message = format!("{} is a systemd service, which only systemd can {verb}", daemon.name());
         return Err(Failure::new(Kind::Refused, message).hint(command).into());
     }
     Ok(Reply(end(&daemon, ending)))
 }
 
 /// The reply goes out first: the process ends once the engine has.
-fn end(daemon: &Shared, ending: StopMode) -> StopReply {
+fn end(daemon: &engine::State, ending: StopMode) -> StopReply {
     daemon.stop(StopReason::Requested(ending));
-    StopReply { name: daemon.name.to_string(), pid: std::process::id() }
+    StopReply { name: daemon.name().to_string(), pid: std::process::id() }
 }

@@ -2,14 +2,13 @@
 
 use super::members::{OFFLINE, silence};
 use crate::doctor::span;
+use crate::engine;
 use crate::engine::{Engine, EngineError};
 use crate::events::Reporter;
 use crate::events::reporter::{cell_kind, dot_text};
-use crate::handle::Shared;
 use crate::http::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
-use crate::tasks::health;
 use axum::extract::State;
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -45,25 +44,25 @@ pub(crate) async fn version() -> Reply<Version> {
 }
 
 pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     engine.check_responsive()?;
-    engine.storage.probe();
+    engine.storage().probe();
     let gauges = engine.gauges();
     let seen = engine.query(Seen::look).await?;
     let exposure = gauges.exposure;
     let report = engine.query(|node, reporter, now| Report::new(exposure, node, reporter, now)).await?;
-    let mut problems: Vec<Problem> = health::troubles(&daemon).await.into_iter().map(Into::into).collect();
+    let mut problems: Vec<Problem> = daemon.problems().await.into_iter().map(Into::into).collect();
     problems.extend(seen.silent);
     Ok(Reply(Status {
-        name: daemon.name.to_string(),
-        id: engine.keypair.id(),
-        generation: engine.generation,
+        name: daemon.name().to_string(),
+        id: engine.id(),
+        generation: engine.generation(),
         overlay: overlay(&engine),
-        role: engine.papers.as_ref().map(|_| engine.authorizer.grant().role()),
+        role: engine.papers().map(|_| engine.authorizer().grant().role()),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
-        uptime_ms: clock::now().since(daemon.started).as_millis() as u64,
+        uptime_ms: daemon.uptime().as_millis() as u64,
         healthy: problems.is_empty(),
         problems,
         members: seen.members,
@@ -84,14 +83,14 @@ pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
         dht: Some(seen.dht),
         addresses: daemon.addresses(),
         reach: report.reachability(),
-        door: engine.open_door.as_ref().map(crate::net::kad::Door::status),
-        socket: daemon.socket(),
-        data: daemon.home.dir().to_owned(),
+        door: engine.kad_gateway().map(crate::net::kad::Door::status),
+        socket: daemon.registration().socket(),
+        data: daemon.home().dir().to_owned(),
     }))
 }
 
 pub(crate) fn overlay(engine: &Engine) -> Option<Overlay> {
-    engine.papers.as_ref().map(|p| Overlay { name: p.name.clone(), id: p.overlay() })
+    engine.papers().map(|p| Overlay { name: p.name.clone(), id: p.overlay() })
 }
 
 /// What a status takes from the node, in one look.
@@ -189,11 +188,9 @@ pub(crate) fn standings(node: &Node) -> BTreeMap<NodeId, PeerView> {
 }
 
 pub(crate) async fn health(State(daemon): Daemon) -> Response {
-    let problems: Vec<Problem> = health::troubles(&daemon).await.into_iter().map(Into::into).collect();
-    if let Ok(engine) = daemon.engine.try_read()
-        && let Some(engine) = engine.as_ref()
-    {
-        engine.storage.probe();
+    let problems: Vec<Problem> = daemon.problems().await.into_iter().map(Into::into).collect();
+    if let Some(engine) = daemon.try_engine() {
+        engine.storage().probe();
     }
     let ok = problems.is_empty();
     let status = if ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -204,7 +201,7 @@ pub(crate) async fn cell(State(daemon): Daemon, headers: HeaderMap, uri: Uri) ->
     let (key, field) = paths::cell_of(uri.path()).ok_or_else(bad_path)?;
     let query: CellQuery = parse_query(&uri)?;
     let key = parse_field(&key, &field)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     follow(&engine, query.after.as_ref(), query.timeout_ms).await?;
     let siblings = query.siblings;
     let wanted = key.clone();
@@ -365,7 +362,7 @@ pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> Stri
 
 pub(crate) async fn cells(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {
     let CellsQuery { prefix, siblings, limit, after, after_write, timeout_ms } = parse_query(&uri)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     follow(&engine, after_write.as_ref(), timeout_ms).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX);
     let page = page(&engine, prefix.unwrap_or_default(), after, siblings, limit).await?;
@@ -414,7 +411,7 @@ pub(crate) async fn keys(State(daemon): Daemon, uri: Uri) -> Answered<Keys> {
     let query: KeysQuery = parse_query(&uri)?;
     let pattern = query.pattern.as_deref().map_or_else(|| Ok(Pattern::all()), parse_pattern)?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     follow(&engine, query.after_write.as_ref(), query.timeout_ms).await?;
     let (mut keys, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
     // A pattern may match few of many keys, so this takes several looks too.
@@ -498,8 +495,8 @@ pub(crate) fn dots(token: &Token) -> Result<Vec<Dot>, Failure> {
 }
 
 /// What `join` tells at its end.
-pub(crate) async fn seen(daemon: &Shared) -> Result<Seen, Failure> {
-    Ok(daemon.running().await?.query(Seen::look).await?)
+pub(crate) async fn seen(daemon: &engine::State) -> Result<Seen, Failure> {
+    Ok(daemon.engine().await?.query(Seen::look).await?)
 }
 
 /// A key, for the operations and the paths alike.
@@ -518,10 +515,4 @@ fn key_failure(error: KeyError) -> Failure {
         KeyError::Empty | KeyError::FieldEmpty | KeyError::Character { .. } => Kind::BadRequest,
     };
     Failure::new(kind, error.to_string())
-}
-
-/// A key as it stands in a command.
-pub(crate) fn in_command(key: &Key) -> String {
-    let fields: String = key.fields().map(|name| format!(" --field {name}")).collect();
-    format!("{}{fields}", key.root_str())
 }

@@ -10,8 +10,8 @@
 //! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
 //! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
 
+use crate::engine::State;
 use crate::events::LogEvent;
-use crate::handle::Shared;
 use crate::http;
 use crate::tasks::health::free_bytes;
 use chinwag_api::event::Level;
@@ -128,7 +128,7 @@ fn time_of(at: WallTime) -> Timestamp {
 }
 
 /// Takes a snapshot a day, as long as the daemon runs.
-pub(crate) async fn keep(shared: Arc<Shared>) {
+pub(crate) async fn keep(shared: Arc<State>) {
     let mut next = Moment::ZERO;
     loop {
         sleep(LOOK_EVERY).await;
@@ -138,15 +138,15 @@ pub(crate) async fn keep(shared: Arc<Shared>) {
         next = clock::now() + EVERY;
         if let Err(failure) = take(&shared).await {
             let why = failure.to_string();
-            shared.log.emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", why));
+            shared.events().emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", why));
             next = clock::now() + RETRY_EVERY;
         }
     }
 }
 
 /// Whether the newest snapshot is a day old. One from the future was taken while the clock was wrong.
-fn is_due(shared: &Shared, now: WallTime) -> bool {
-    let newest = list(shared.home.dir()).ok().and_then(|all| Some(all.first()?.at));
+fn is_due(shared: &State, now: WallTime) -> bool {
+    let newest = list(shared.home().dir()).ok().and_then(|all| Some(all.first()?.at));
     newest.is_none_or(|at| at.unix_ms().abs_diff(now.unix_ms()) >= EVERY.as_millis() as u64)
 }
 
@@ -154,9 +154,9 @@ fn is_due(shared: &Shared, now: WallTime) -> bool {
 ///
 /// # Errors
 /// `storage` if the disk has too little space or refuses. Nothing is left behind then.
-pub(crate) async fn take(shared: &Shared) -> Result<SnapshotTaken, Failure> {
-    let _alone = shared.snapshotting.lock().await;
-    let dir = shared.home.dir().join(DIR);
+pub(crate) async fn take(shared: &State) -> Result<SnapshotTaken, Failure> {
+    let _alone = shared.locks().snapshot.lock().await;
+    let dir = shared.home().dir().join(DIR);
     let unfinished = dir.join(UNFINISHED);
     let taken = write(shared, &dir, &unfinished).await;
     // It has been renamed, or is of no use.
@@ -164,7 +164,7 @@ pub(crate) async fn take(shared: &Shared) -> Result<SnapshotTaken, Failure> {
     let taken = taken?;
     if !taken.unchanged {
         let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
-        shared.log.emit(
+        shared.events().emit(
             LogEvent::new(Level::Info, "snapshot.taken")
                 .with("name", name.as_str())
                 .with("keys", keys)
@@ -174,7 +174,7 @@ pub(crate) async fn take(shared: &Shared) -> Result<SnapshotTaken, Failure> {
     Ok(taken)
 }
 
-async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<SnapshotTaken, Failure> {
+async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<SnapshotTaken, Failure> {
     let failed = |error: io::Error| refused(error.to_string());
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
     let file = crate::store::home::open_private(unfinished).map_err(failed)?;
@@ -186,7 +186,7 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
         if free < SNAPSHOT_FREE_BYTES_MIN {
             return Err(refused(format!("only {} are free on the disk", crate::doctor::size(free))));
         }
-        let engine = shared.running().await?;
+        let engine = shared.engine().await?;
         let page = http::page(&engine, String::new(), after, false, u32::MAX).await?;
         let mut text = encoder.push(&page.cells);
         if page.next.is_none() {
@@ -206,7 +206,7 @@ async fn write(shared: &Shared, dir: &Path, unfinished: &Path) -> Result<Snapsho
     }
     let file = lines.into_inner().map_err(|error| failed(error.into_error()))?;
     let (dir, unfinished) = (dir.to_owned(), unfinished.to_owned());
-    let data = shared.home.dir().to_owned();
+    let data = shared.home().dir().to_owned();
     let finished = tokio::task::spawn_blocking(move || {
         file.sync_all()?;
         let before = list(&data)?;

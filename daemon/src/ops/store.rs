@@ -10,15 +10,15 @@ use chinwag_api::{Check, CheckQuery, Compacted, Failure, Kind, SnapshotTaken};
 
 pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
     let query: CheckQuery = parse_query(&uri)?;
-    let alone = daemon.checking.clone().try_lock_owned().map_err(|_| {
+    let alone = daemon.locks().check.clone().try_lock_owned().map_err(|_| {
         Failure::new(Kind::Busy, "another check is under way").hint("try again when it has ended")
     })?;
     let unreadable = |why: String| Failure::new(Kind::Storage, "the store cannot be read").because(why);
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
-    let records = engine.records.reader();
-    let (name, home) = (daemon.name.to_string(), daemon.home.dir().to_owned());
-    let path = daemon.home.store_path();
+    let records = engine.records().reader();
+    let (name, home) = (daemon.name().to_string(), daemon.home().dir().to_owned());
+    let path = daemon.home().store_path();
     let checked = tokio::task::spawn_blocking(move || {
         // To the end, whether or not the client still waits.
         let _alone = alone;
@@ -34,7 +34,7 @@ pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
 }
 
 pub(crate) async fn compact(State(daemon): Daemon) -> Answered<Compacted> {
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let compacted = engine.request(Command::Compact).await?.map_err(|why| {
         Failure::new(Kind::Storage, "the store could not be compacted; nothing is lost")
             .because(why)

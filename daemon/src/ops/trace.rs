@@ -1,7 +1,8 @@
 //! The way of a write to each member.
 
-use super::read::{bad_path, in_command, parse_field};
+use super::read::{bad_path, parse_field};
 use crate::events::Reporter;
+use crate::events::names::in_command;
 use crate::events::reporter::{arrival, dot_text};
 use crate::http::{Answered, Daemon, Reply};
 use axum::extract::State;
@@ -14,7 +15,7 @@ use chinwag_node::{Node, Reply as Answer};
 pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
     let (key, field) = paths::trace_of(uri.path()).ok_or_else(bad_path)?;
     let key = parse_field(&key, &field)?;
-    let engine = daemon.running().await?;
+    let engine = daemon.engine().await?;
     let wanted = key.clone();
     let ask = |request| chinwag_gossip::Input::Trace { request, key: wanted };
     let Answer::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(ask).await? else {

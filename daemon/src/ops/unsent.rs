@@ -24,7 +24,7 @@ pub(crate) struct OwnWrites {
 impl OwnWrites {
     /// Reads them from the engine of the removed member, whose data directory is `dir`.
     pub(crate) async fn read(engine: &Engine, dir: &Path) -> Result<Self, Failure> {
-        let me = engine.keypair.id();
+        let me = engine.id();
         let (mut keys, mut after) = (Vec::new(), None);
         loop {
             let page = http::page(engine, String::new(), after, false, u32::MAX).await?;

@@ -1,9 +1,10 @@
 //! Writing.
 
 use super::members::state;
-use super::read::{in_command, nearest, parse_field, some_keys, token};
+use super::read::{nearest, parse_field, some_keys, token};
 use crate::engine::{Engine, EngineError};
 use crate::events::Reporter;
+use crate::events::names::in_command;
 use crate::events::reporter::cell_kind;
 use crate::http::{Daemon, Refused, Reply, Text, offload};
 use axum::extract::State;
@@ -34,7 +35,7 @@ pub(crate) async fn write(
     };
     // The body keeps its room until the request is answered.
     let ((ops, asked), request, _body) = offload(is_large, parse).await??;
-    let engine = daemon.member().await?;
+    let engine = daemon.member_engine().await?;
     let timeout = request.timeout_ms.map(Duration::from_millis);
     if let Some(Wait::Members(wanted)) = request.wait {
         can_wait_for(&engine, u64::from(wanted)).await?;

@@ -5,7 +5,6 @@
 
 use crate::store::home::Home;
 use crate::store::state::journal_path;
-use crate::tasks::health::Trouble;
 use std::path::{Path, PathBuf};
 
 /// Whether a file is missing or has no bytes. Other errors are reported where it is opened.
@@ -44,13 +43,12 @@ pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static s
     lost
 }
 
-/// The first file that a running daemon needs for its next start and that has been deleted or emptied.
-pub(crate) fn while_running(home: &Home, is_member: bool) -> Option<Trouble> {
+/// The first file that a running daemon needs for its next start and that has been deleted or emptied: a message, and a hint.
+pub(crate) fn while_running(home: &Home, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";
-    let trouble = |what: &str, lost: &str, hint| {
-        Some(Trouble::new("deleted", format!("{what}: {lost} when this daemon ends"), hint))
-    };
+    let trouble =
+        |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));
     if home.is_deleted() {
         return trouble("the data directory was deleted", "the keys and the membership are lost", EXPORT);
     }
@@ -114,8 +112,7 @@ mod tests {
     fn a_running_daemon_names_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {
             let (_dir, home) = home();
-            let is_named =
-                || chinwag_api::Problem::from(while_running(&home, true).unwrap()).message.contains(file);
+            let is_named = || while_running(&home, true).unwrap().0.contains(file);
             fs::write(home.dir().join(file), "").unwrap();
             assert!(is_named(), "{file} is empty");
             fs::remove_file(home.dir().join(file)).unwrap();

@@ -23,14 +23,15 @@
 //! an unbounded number of peers, and speaks either IPv4 or IPv6, the latter on one interface.
 
 use crate::engine::Engine;
+use crate::engine::State;
 use crate::events::LogEvent;
-use crate::handle::Shared;
 use crate::net::mdns::hits::{Hits, Standing};
 use crate::net::mdns::link::Link;
 use crate::net::mdns::packet::{Announcement, Message, Service};
+use crate::net::mdns::{Lan, LanLink};
 use chinwag_api::event::Level;
 use chinwag_base::limits::{LAN_PACKET_BYTES_MAX, LAN_PACKETS_PER_SECOND_MAX};
-use chinwag_base::{Address, Moment, NodeId};
+use chinwag_base::{Address, NodeId};
 use chinwag_os::clock;
 use chinwag_os::lock;
 use rand::RngExt as _;
@@ -56,47 +57,21 @@ const ANSWER_SPACING: Duration = Duration::from_secs(1);
 /// An interface that takes no packets is tried again after this time.
 const REPAIR_EVERY: Duration = Duration::from_secs(30);
 
-/// What the local network looks like from here, for `GET /v1/doctor`.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Lan {
-    /// The service's name, while members are looked for.
-    pub(crate) service: Option<String>,
-    /// The addresses on which they are.
-    pub(crate) links: Vec<LanLink>,
-    /// Those that announce themselves as ours, were dialled more than once and were not connected when last heard, and when
-    /// that was.
-    pub(crate) in_vain: Vec<(NodeId, Moment)>,
-}
-
-/// One address on which members are looked for.
-#[derive(Debug, Clone)]
-pub(crate) struct LanLink {
-    pub(crate) ip: IpAddr,
-    /// Packets sent.
-    pub(crate) sent: u64,
-    /// Our own packets that came back: multicast works on this machine.
-    pub(crate) own: u64,
-    /// Announcements of other members.
-    pub(crate) others: u64,
-    /// Why it is not usable.
-    pub(crate) fault: Option<String>,
-}
-
 /// Runs as long as the daemon does.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    if !shared.config.mdns {
+pub(crate) async fn run(shared: Arc<State>) {
+    if !shared.config().mdns {
         return;
     }
     let mut addresses = shared.watch_addresses();
     let instance: String = (0..16).map(|_| format!("{:02x}", rand::random::<u8>())).collect();
     loop {
-        let engine = shared.engine.read().await.clone();
-        let engine = engine.filter(|engine| engine.papers.is_some() && !engine.has_stopped());
+        let engine = shared.engine().await.ok();
+        let engine = engine.filter(|engine| engine.papers().is_some() && !engine.has_stopped());
         if let Some(engine) = engine
             && !link::by_ip(&addresses.borrow_and_update()).is_empty()
         {
             Seeker::new(&shared, &engine, instance.clone()).run(&mut addresses).await;
-            *lock(&shared.lan) = Lan::default();
+            *lock(shared.lan()) = Lan::default();
         } else if addresses.changed().await.is_err() {
             return;
         }
@@ -105,7 +80,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 /// Looks for the members of one overlay, for one engine's life.
 struct Seeker<'a> {
-    shared: &'a Shared,
+    shared: &'a State,
     engine: &'a Engine,
     service: Service,
     me: NodeId,
@@ -122,16 +97,16 @@ struct Seeker<'a> {
 }
 
 impl<'a> Seeker<'a> {
-    fn new(shared: &'a Shared, engine: &'a Engine, instance: String) -> Self {
-        let papers = engine.papers.as_ref().expect("papers, because only then members are looked for");
+    fn new(shared: &'a State, engine: &'a Engine, instance: String) -> Self {
+        let papers = engine.papers().expect("papers, because only then members are looked for");
         let service = Service::of(papers.overlay());
         let now = Instant::now();
-        *lock(&shared.lan) = Lan { service: Some(service.name()), ..Lan::default() };
+        *lock(shared.lan()) = Lan { service: Some(service.name()), ..Lan::default() };
         Seeker {
             shared,
             engine,
             service,
-            me: engine.keypair.id(),
+            me: engine.id(),
             instance,
             links: Vec::new(),
             hits: Hits::default(),
@@ -148,7 +123,7 @@ impl<'a> Seeker<'a> {
         let mut stopped = self.engine.watch_stopped();
         let mut buffer = vec![0; LAN_PACKET_BYTES_MAX];
         self.follow(&addresses.borrow_and_update());
-        while !self.links.is_empty() || !lock(&self.shared.lan).links.is_empty() {
+        while !self.links.is_empty() || !lock(self.shared.lan()).links.is_empty() {
             let now = Instant::now();
             self.work(now);
             let (pause, due) = (self.pause(now), self.due());
@@ -211,7 +186,7 @@ impl<'a> Seeker<'a> {
                 link.answer_at = Some(now + within(ANSWER_MS));
                 self.links.push(link);
                 (self.ask_at, self.ask_every) = (now, ASK_MIN);
-                self.shared.log.emit(
+                self.shared.events().emit(
                     LogEvent::new(Level::Debug, "lan.opened")
                         .with("ip", ip.to_string())
                         .with("service", self.service.name()),
@@ -219,7 +194,7 @@ impl<'a> Seeker<'a> {
             }
             // An interface may not support multicast, or be going down: no reason for a warning.
             Err(error) if news => {
-                self.shared.log.emit(
+                self.shared.events().emit(
                     LogEvent::new(Level::Debug, "lan.unusable")
                         .with("ip", ip.to_string())
                         .with("why", error.to_string()),
@@ -286,7 +261,7 @@ impl<'a> Seeker<'a> {
     /// A link that fails is opened again a little later, unless its address has gone by then.
     fn broken(&mut self, at: usize, error: &io::Error) {
         let ip = self.links.remove(at).ip;
-        self.shared.log.emit(
+        self.shared.events().emit(
             LogEvent::new(Level::Debug, "lan.unusable")
                 .with("ip", ip.to_string())
                 .with("why", error.to_string()),
@@ -332,7 +307,7 @@ impl<'a> Seeker<'a> {
         // A node that is too busy to say will be asked at the next announcement.
         let Ok(standing) = standing.await else { return };
         if let Some(addresses) = self.hits.heard(clock::now(), peer, addresses, standing) {
-            self.shared.log.emit(
+            self.shared.events().emit(
                 LogEvent::new(Level::Debug, "lan.found")
                     .with("peer", peer.to_string())
                     .with("address", addresses[0].to_string())
@@ -345,7 +320,7 @@ impl<'a> Seeker<'a> {
     }
 
     fn tell(&self, change: impl FnOnce(&mut Lan)) {
-        change(&mut lock(&self.shared.lan));
+        change(&mut lock(self.shared.lan()));
     }
 
     fn tell_link(&self, ip: IpAddr, change: impl FnOnce(&mut LanLink)) {

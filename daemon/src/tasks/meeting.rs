@@ -4,23 +4,21 @@
 //! member can forward a knock then, so both dial when Unix time is a multiple of [`DIAL_EVERY_MS`].
 
 use crate::config::Meet;
-use crate::engine::Command;
-use crate::engine::gauges::Gauges;
-use crate::events::LogEvent;
+use crate::engine::{Command, Engine, State};
+use crate::events::{EventSink, LogEvent};
 use crate::net::nat::note::{DAY_MS, Keys};
 use chinwag_api::event::Level;
 use chinwag_base::address::Transport;
-use chinwag_base::{Address, Keypair, Moment, NodeId};
+use chinwag_base::{Address, Moment, NodeId};
 use chinwag_membership::Input;
-use chinwag_os::{clock, lock};
+use chinwag_os::clock;
 use futures::future::join_all;
 use mainline::Dht;
 use mainline::async_dht::AsyncDht;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// Interval of the common dials. A NAT stays open for about 30 s after one, so clocks may differ.
@@ -54,32 +52,32 @@ impl Search {
     }
 }
 
-/// The task.
-pub(crate) struct Meeting {
+/// Runs the search on each engine of the daemon in turn.
+pub(super) async fn run(state: Arc<State>, place: Meet) {
+    while let Ok(engine) = state.engine().await {
+        tokio::select! {
+            _ = engine.stopped() => {}
+            () = Meeting { place: place.clone(), engine, events: state.events().clone() }.run() => {}
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+struct Meeting {
     place: Meet,
-    keypair: Keypair,
-    gauges: Arc<Mutex<Gauges>>,
-    commands: mpsc::WeakSender<Command>,
+    engine: Arc<Engine>,
+    events: EventSink,
 }
 
 impl Meeting {
-    /// Starts the task, which ends after the driver.
-    pub(crate) fn start(
-        place: Meet,
-        keypair: Keypair,
-        gauges: Arc<Mutex<Gauges>>,
-        commands: &mpsc::Sender<Command>,
-    ) {
-        tokio::spawn(Meeting { place, keypair, gauges, commands: commands.downgrade() }.run());
-    }
-
     async fn run(self) {
         let mut searches: BTreeMap<NodeId, Search> = BTreeMap::new();
         let mut listening = Vec::new();
         let mut has_warned = false;
         while let Some(missing) = self.missing().await {
             let now = clock::now();
-            let before = std::mem::replace(&mut listening, lock(&self.gauges).exposure.listening().to_vec());
+            let before =
+                std::mem::replace(&mut listening, self.engine.gauges().exposure.listening().to_vec());
             has_warned &= !missing.is_empty() && before == listening;
             // After a move all searches begin anew.
             searches.retain(|peer, _| missing.contains_key(peer) && before == listening);
@@ -87,7 +85,7 @@ impl Meeting {
                 let search =
                     searches.entry(peer).or_insert(Search { name, visited: now, ..Search::default() });
                 if let Some(addresses) = search.found.clone() {
-                    self.send(Command::Input(Input::Meet { peer, addresses }.into())).await;
+                    let _ = self.engine.send(Command::Input(Input::Meet { peer, addresses }.into()));
                 }
             }
             let mut due: Vec<_> = searches.iter_mut().filter(|(_, search)| search.due() <= now).collect();
@@ -101,35 +99,25 @@ impl Meeting {
                     // A member may be missing for a year, with a visit every few minutes.
                     && !std::mem::replace(&mut has_warned, true)
                 {
-                    self.send(Command::Tell(LogEvent::new(Level::Warn, "meeting.failed").with("why", why)))
-                        .await;
+                    self.events.emit(LogEvent::new(Level::Warn, "meeting.failed").with("why", why));
                 }
             }
             sleep(Duration::from_millis(DIAL_EVERY_MS - clock::wall().unix_ms() % DIAL_EVERY_MS)).await;
         }
     }
 
-    async fn send(&self, command: Command) {
-        if let Some(commands) = self.commands.upgrade() {
-            let _ended = commands.send(command).await;
-        }
-    }
-
     /// The members that are down or stopped, with their names. A stopped daemon may start elsewhere.
     /// `None` if the driver has ended.
     async fn missing(&self) -> Option<BTreeMap<NodeId, String>> {
-        let (reply, answer) = oneshot::channel();
-        let look = Command::Query(Box::new(move |node, reporter, _| {
+        let missing = self.engine.query(|node, reporter, _| {
             let membership = node.membership();
             let here: BTreeSet<NodeId> = membership.alive_peers().chain([membership.me()]).collect();
             let missing = membership
                 .records()
                 .filter(|record| !here.contains(&record.id()) && membership.admits(record));
-            let _gone =
-                reply.send(missing.map(|record| (record.id(), reporter.name(&record.id()))).collect());
-        }));
-        self.send(look).await;
-        answer.await.ok()
+            missing.map(|record| (record.id(), reporter.name(&record.id()))).collect()
+        });
+        missing.await.ok()
     }
 
     /// Joins the DHT for one visit. A client that stayed would become a server for strangers after 15 minutes.
@@ -147,7 +135,7 @@ impl Meeting {
             );
         }
         let public = dht.info().await.public_address();
-        let exposure = lock(&self.gauges).exposure.clone();
+        let exposure = self.engine.gauges().exposure;
         let guess = public.zip(exposure.quic_port(true));
         let guess =
             guess.map(|(public, port)| Address::new(Transport::Quic, SocketAddr::from((*public.ip(), port))));
@@ -169,7 +157,7 @@ impl Meeting {
         let today = wall.unix_ms() / DAY_MS;
         let mut put = Ok(());
         if search.put.as_ref().is_none_or(|(addresses, at)| addresses != own || now.since(*at) >= PUT_EVERY)
-            && let Some(keys) = Keys::new(&self.keypair, peer, &self.keypair.id(), today)
+            && let Some(keys) = Keys::new(self.engine.keypair(), peer, &self.engine.id(), today)
         {
             put = dht.put_mutable(keys.seal(own, wall), None).await.map(drop).map_err(|e| e.to_string());
             search.put = put.is_ok().then(|| (own.to_vec(), now));
@@ -178,16 +166,13 @@ impl Meeting {
             tokio::join!(self.read(dht, peer, today), self.read(dht, peer, today.saturating_sub(1)));
         let before = std::mem::replace(&mut search.found, newer.or(older));
         if search.found.is_some() && search.found != before {
-            self.send(Command::Tell(
-                LogEvent::new(Level::Info, "meeting.found").with("peer", search.name.as_str()),
-            ))
-            .await;
+            self.events.emit(LogEvent::new(Level::Info, "meeting.found").with("peer", search.name.as_str()));
         }
         put
     }
 
     async fn read(&self, dht: &AsyncDht, peer: &NodeId, day: u64) -> Option<Vec<Address>> {
-        let keys = Keys::new(&self.keypair, peer, peer, day)?;
+        let keys = Keys::new(self.engine.keypair(), peer, peer, day)?;
         keys.open(dht.get_mutable_most_recent(&keys.public(), None).await?.value())
     }
 }

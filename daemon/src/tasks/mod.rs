@@ -1,7 +1,44 @@
-//! Background tasks that run beside the engine.
+//! Background tasks that run beside the engine, and outlive its restarts.
 
 pub(crate) mod discovery;
+mod engine_exit;
 pub(crate) mod health;
 pub(crate) mod hook;
 pub(crate) mod meeting;
+mod runtime_dir;
 pub(crate) mod unattended;
+
+use crate::engine::State;
+use crate::ops::snapshots;
+use std::sync::Arc;
+use tokio::task::JoinHandle;
+
+/// Spawns the tasks that the daemon's settings ask for.
+pub(crate) fn spawn_all(state: &Arc<State>) -> Vec<JoinHandle<()>> {
+    let config = state.config();
+    let mut tasks = vec![
+        tokio::spawn(engine_exit::watch(state.clone())),
+        tokio::spawn(discovery::run(state.clone())),
+        tokio::spawn(health::check(state.clone())),
+        tokio::spawn(health::update_tag(state.clone())),
+        tokio::spawn(state.history().clone().keep()),
+        tokio::spawn(state.events().clone().keep()),
+    ];
+    if let Some(dir) = config.runtime_dir.clone() {
+        tasks.push(tokio::spawn(runtime_dir::publish(state.clone())));
+        tasks.push(tokio::spawn(runtime_dir::scan(state.clone(), dir)));
+    }
+    if config.snapshots {
+        tasks.push(tokio::spawn(snapshots::keep(state.clone())));
+    }
+    if let Some(path) = config.invite_to.clone() {
+        tasks.push(tokio::spawn(unattended::keep_invite(state.clone(), path)));
+    }
+    if let Some(join) = config.join.clone() {
+        tasks.push(tokio::spawn(unattended::follow_invite(state.clone(), join)));
+    }
+    if let Some(place) = config.meet.clone() {
+        tasks.push(tokio::spawn(meeting::run(state.clone(), place)));
+    }
+    tasks
+}

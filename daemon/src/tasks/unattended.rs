@@ -6,15 +6,15 @@
 
 use crate::config::{Config, JoinBy, parse_invite};
 use crate::engine::Engine;
+use crate::engine::State;
+use crate::engine::health::{Problem, ProblemKind, Problems};
 use crate::events::EventSink;
 use crate::events::LogEvent;
-use crate::handle::Shared;
 use crate::http;
 use crate::net::transport::identify;
 use crate::ops::join::has_overlay;
 use crate::store::home::{Home, Papers, replace};
 use crate::store::state::Offer;
-use crate::tasks::health::{Standing, Trouble};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
@@ -97,7 +97,7 @@ pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
 }
 
 /// Keeps a valid invite in the file, as long as the daemon runs.
-pub(crate) async fn keep_invite(daemon: Arc<Shared>, path: PathBuf) {
+pub(crate) async fn keep_invite(daemon: Arc<State>, path: PathBuf) {
     let mut addresses = daemon.watch_addresses();
     let mut told = None;
     loop {
@@ -105,16 +105,16 @@ pub(crate) async fn keep_invite(daemon: Arc<Shared>, path: PathBuf) {
         let renewed = renew(&daemon, &path).await;
         let patience = if renewed.is_ok() { RENEW_EVERY } else { RETRY_EVERY };
         match &renewed {
-            Ok(()) => daemon.standing.clear("invite"),
-            Err(failure) => daemon.standing.report(Trouble::new(
-                "invite",
+            Ok(()) => daemon.reported().clear(ProblemKind::Invite),
+            Err(failure) => daemon.reported().report(Problem::new(
+                ProblemKind::Invite,
                 format!("there is no valid invite in {}: {}", path.display(), failure.message),
                 failure.tries.first().map_or("see `invite.unwritten` in the daemon's log", String::as_str),
             )),
         }
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            daemon.log.emit(
+            daemon.events().emit(
                 LogEvent::new(Level::Warn, "invite.unwritten")
                     .with("file", path.display().to_string())
                     .with("why", why.as_str()),
@@ -127,7 +127,7 @@ pub(crate) async fn keep_invite(daemon: Arc<Shared>, path: PathBuf) {
     }
 }
 
-async fn renew(daemon: &Arc<Shared>, path: &Path) -> Result<(), Failure> {
+async fn renew(daemon: &Arc<State>, path: &Path) -> Result<(), Failure> {
     let invite = http::make_invite(daemon, INVITE_USES_MAX, INVITE_LIFE, Offer::MEMBER).await?;
     replace(path, format!("{invite}\n").as_bytes()).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
@@ -136,18 +136,15 @@ async fn renew(daemon: &Arc<Shared>, path: &Path) -> Result<(), Failure> {
 
 /// Shows a member the way to the maker of the invite that it was started with, as long as the daemon runs. An invite in a file
 /// may be replaced at any time.
-pub(crate) async fn follow_invite(daemon: Arc<Shared>, join: JoinBy) {
+pub(crate) async fn follow_invite(daemon: Arc<State>, join: JoinBy) {
     let mut follower = Follower::new(join);
     loop {
-        if let Ok(engine) = daemon.running().await {
-            follower.look(&engine, &daemon.standing, &daemon.log).await;
+        if let Ok(engine) = daemon.engine().await {
+            follower.look(&engine, daemon.reported(), daemon.events()).await;
         }
         sleep(FOLLOW_EVERY).await;
     }
 }
-
-/// The kind of problem that an unusable invite is.
-const UNUSABLE: &str = "join";
 
 struct Follower {
     join: JoinBy,
@@ -167,13 +164,13 @@ impl Follower {
         Follower { join, text: String::new(), invite: None, inviter: None, again, pause }
     }
 
-    async fn look(&mut self, engine: &Engine, standing: &Standing, log: &EventSink) {
-        let Some(papers) = &engine.papers else { return };
+    async fn look(&mut self, engine: &Engine, problems: &Problems, log: &EventSink) {
+        let Some(papers) = engine.papers() else { return };
         if let Some(text) = self.changed() {
             (self.again, self.pause, self.inviter) = (Instant::now(), FOLLOW_EVERY, None);
             let usable = usable(&text, papers);
             match &usable {
-                Ok(_) => standing.clear(UNUSABLE),
+                Ok(_) => problems.clear(ProblemKind::Join),
                 Err(failure) => {
                     let (invite, why) = (self.source(), failure.to_string());
                     log.emit(
@@ -183,17 +180,17 @@ impl Follower {
                     );
                     let message = format!("the invite in {invite} is ignored: {}", failure.message);
                     let hint = failure.tries.first().map_or("remove --join", String::as_str);
-                    standing.report(Trouble::new(UNUSABLE, message, hint));
+                    problems.report(Problem::new(ProblemKind::Join, message, hint));
                 }
             }
             (self.text, self.invite) = (text, usable.ok());
         }
         let Some(invite) = &self.invite else { return };
         if self.inviter.is_none() && Instant::now() >= self.again {
-            self.inviter = identify(&engine.keypair, &invite.addresses, FIND_WITHIN).await.ok();
+            self.inviter = identify(engine.keypair(), &invite.addresses, FIND_WITHIN).await.ok();
             (self.again, self.pause) = (Instant::now() + self.pause, (2 * self.pause).min(FIND_EVERY_MAX));
         }
-        if let Some(inviter) = self.inviter.filter(|inviter| *inviter != engine.keypair.id()) {
+        if let Some(inviter) = self.inviter.filter(|inviter| *inviter != engine.id()) {
             // Membership dials it, unless it is connected.
             engine.seed(inviter, invite.addresses.clone());
         }

@@ -97,7 +97,7 @@ impl Reporter {
                 if let Some(dot) = change.dot {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
-                self.log.listeners().tell_changes(changes);
+                self.log.bus().tell_changes(changes);
                 // The row takes longer to build than the write takes to apply.
                 if self.log.is_enabled(Level::Debug) {
                     self.log.emit_at(at, self.row(event));
@@ -176,7 +176,7 @@ impl Reporter {
 
     /// Logs and publishes an event from outside the node: of the network, the disk.
     pub(crate) fn tell(&mut self, at: WallTime, row: LogEvent, changes: impl IntoIterator<Item = Change>) {
-        self.log.listeners().tell_changes(changes);
+        self.log.bus().tell_changes(changes);
         self.log.emit_at(at, row);
     }
 

@@ -5,9 +5,8 @@
 use super::LogEvent;
 use super::throttle::{Kind, Throttle};
 use crate::events::EventSink;
-use crate::events::names::Names;
+use crate::events::names::{Names, in_command};
 use crate::events::reporter::effect::op;
-use crate::ops::read::in_command;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_CONFLICTS_MAX;
 use chinwag_base::{Key, Moment, WallTime};

@@ -1,0 +1,257 @@
+//! The problems that keep a daemon from its work.
+//!
+//! The absence of errors proves nothing: a hung disk returns no error, it never returns. So the daemon's tasks and threads
+//! record when their current step began ([`Progress`]), and a step that exceeds its timeout is a problem like a failed one.
+//! Background tasks add their own failures to [`Problems`], such as an invite file that can't be written. `/healthz`, `/readyz`,
+//! `chinwag status`, `chinwag doctor`, the service manager and the metric `chinwag_healthy` all read [`State::problems`].
+
+use super::State;
+use super::gauges::Gauges;
+use chinwag_api::{Finding, human};
+use chinwag_base::Moment;
+use chinwag_os::{Progress, lock};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+/// The hint for a hung disk.
+pub(crate) const CHECK_DISK: &str =
+    "dmesg    shows errors of the disk; a network disk may have lost its server";
+/// The hint for a full disk.
+pub(crate) const FREE_SPACE: &str = "free space on the disk; the daemon needs no restart";
+/// The hint for a bug.
+pub(super) const RESTART: &str = "restart the daemon, and report this with its log";
+
+/// A refused state transfer is retried within seconds. After this long without a refusal, its cause is gone.
+const TRANSFER_FAULT_TTL: Duration = Duration::from_secs(60);
+/// A new member usually has the complete member list within a few round trips.
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The cause of a [`Problem`]. The book's chapter on monitoring describes each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProblemKind {
+    Config,
+    Deleted,
+    Disk,
+    Evicted,
+    Invite,
+    Join,
+    Leaving,
+    Listen,
+    Members,
+    Network,
+    Node,
+    Records,
+    Restarting,
+    Space,
+    Storage,
+    Sync,
+}
+
+impl ProblemKind {
+    /// The stable name in the API.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Config => "config",
+            Self::Deleted => "deleted",
+            Self::Disk => "disk",
+            Self::Evicted => "evicted",
+            Self::Invite => "invite",
+            Self::Join => "join",
+            Self::Leaving => "leaving",
+            Self::Listen => "listen",
+            Self::Members => "members",
+            Self::Network => "network",
+            Self::Node => "node",
+            Self::Records => "records",
+            Self::Restarting => "restarting",
+            Self::Space => "space",
+            Self::Storage => "storage",
+            Self::Sync => "sync",
+        }
+    }
+}
+
+/// A condition that makes the daemon unhealthy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Problem {
+    kind: ProblemKind,
+    message: String,
+    hint: String,
+    /// Whether a step has timed out, as opposed to failed.
+    is_stuck: bool,
+}
+
+impl Problem {
+    pub(crate) fn new(kind: ProblemKind, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Problem { kind, message: message.into(), hint: hint.into(), is_stuck: false }
+    }
+
+    /// The problem of a step that has exceeded its timeout, if `progress` has one. The duration is appended to `message`.
+    pub(super) fn if_stuck(
+        kind: ProblemKind,
+        progress: &Progress,
+        message: &str,
+        hint: &str,
+    ) -> Option<Self> {
+        let message = format!("{message} for {}", human::duration(progress.stuck()?));
+        Some(Problem { is_stuck: true, ..Problem::new(kind, message, hint) })
+    }
+
+    pub(crate) const fn kind(&self) -> ProblemKind {
+        self.kind
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// The value of the tag `health` that other members see; `None` for a transient problem.
+    fn health_tag(&self) -> Option<&'static str> {
+        use ProblemKind::{Disk, Leaving, Listen, Network, Node, Records, Restarting, Space, Storage, Sync};
+        Some(match self.kind {
+            Space => "disk_full",
+            Disk => "disk_stuck",
+            Storage | Records if self.is_stuck => "disk_stuck",
+            Storage => "writes_refused",
+            Records => "records_refused",
+            Node | Network => "stuck",
+            Listen => "not_listening",
+            Sync => "sync_stuck",
+            Restarting | Leaving => return None,
+            kind => kind.as_str(),
+        })
+    }
+}
+
+impl From<Problem> for chinwag_api::Problem {
+    fn from(problem: Problem) -> Self {
+        Self { kind: problem.kind.as_str().into(), message: problem.message }
+    }
+}
+
+/// The current problems that background tasks have reported, at most one of each kind.
+#[derive(Debug, Default)]
+pub(crate) struct Problems {
+    reported: Mutex<BTreeMap<ProblemKind, Problem>>,
+    disk_probe: Progress,
+}
+
+impl Problems {
+    /// Adds a problem, or replaces the one of its kind.
+    pub(crate) fn report(&self, problem: Problem) {
+        lock(&self.reported).insert(problem.kind, problem);
+    }
+
+    pub(crate) fn clear(&self, kind: ProblemKind) {
+        lock(&self.reported).remove(&kind);
+    }
+
+    /// Reports `problem`, or clears `kind` if there is none.
+    pub(crate) fn set(&self, kind: ProblemKind, problem: Option<Problem>) {
+        match problem {
+            Some(problem) => self.report(problem),
+            None => self.clear(kind),
+        }
+    }
+
+    /// The progress of the periodic query for free disk space. A stuck query is a problem.
+    pub(crate) fn disk_probe(&self) -> &Progress {
+        &self.disk_probe
+    }
+
+    pub(super) fn list(&self) -> Vec<Problem> {
+        let message = "the disk of the data directory has not answered";
+        let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, CHECK_DISK);
+        disk.into_iter().chain(lock(&self.reported).values().cloned()).collect()
+    }
+}
+
+/// The problems as findings of `chinwag doctor`, without the kinds for which it has checks of its own.
+pub(crate) async fn findings(state: &State) -> Vec<Finding> {
+    let problems = state.problems().await.into_iter();
+    problems
+        .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Listen))
+        .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))
+        .collect()
+}
+
+/// The `health` tag of the most important problem: a full disk, which explains most others, or else the first.
+pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
+    let disk_full = problems.iter().find(|problem| problem.kind == ProblemKind::Space);
+    disk_full.into_iter().chain(problems).find_map(Problem::health_tag)
+}
+
+/// The faults that the driver has recorded.
+pub(super) fn faults(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
+    let refused = |kind, subject: &str, fault: &Option<String>| {
+        fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE))
+    };
+    let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
+    let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
+    let problems = [
+        refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
+        transfer.map(|(_, why)| {
+            let message = format!("this node can't catch up with other members: {why}");
+            Problem::new(ProblemKind::Storage, message, "move replaced-*.jsonl elsewhere")
+        }),
+        refused(ProblemKind::Storage, "changes of the member list", &gauges.members_fault),
+        refused(ProblemKind::Records, "DHT records", &gauges.records_fault),
+        partial.map(|_| {
+            let message = "the list of members is incomplete: counts are too low, and no wait is met";
+            Problem::new(ProblemKind::Members, message, "start another member, which sends the list")
+        }),
+        sync_stuck(&gauges.stuck_peers),
+    ];
+    problems.into_iter().flatten()
+}
+
+/// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.
+fn sync_stuck(peers: &[(String, Duration)]) -> Option<Problem> {
+    let (name, lasted) = peers.iter().max_by_key(|(_, lasted)| *lasted)?;
+    let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
+    let message =
+        format!("the sync with {name}{others} has made no progress for {}", human::duration(*lasted));
+    let hint = format!("chinwag diff {name}    and chinwag doctor on that member");
+    Some(Problem::new(ProblemKind::Sync, message, hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProblemKind::{Config, Invite, Leaving, Listen, Space, Storage};
+    use super::*;
+
+    #[test]
+    fn a_report_replaces_the_problem_of_its_kind_until_cleared() {
+        let problems = Problems::default();
+        assert_eq!(problems.list(), []);
+        problems.report(Problem::new(Invite, "no directory", "mkdir"));
+        problems.report(Problem::new(Invite, "no permission", "chmod"));
+        problems.report(Problem::new(Config, "line 3", "edit it"));
+        let messages: Vec<String> = problems.list().into_iter().map(|problem| problem.message).collect();
+        assert_eq!(messages, ["line 3", "no permission"]);
+        problems.clear(Invite);
+        problems.clear(Config);
+        assert_eq!(problems.list(), []);
+    }
+
+    #[test]
+    fn the_health_tag_names_the_most_important_problem() {
+        let of = |kind| Problem::new(kind, "", "");
+        assert_eq!(health_tag(&[]), None);
+        assert_eq!(health_tag(&[of(Leaving)]), None);
+        assert_eq!(health_tag(&[of(Storage), of(Space)]), Some("disk_full"));
+        assert_eq!(health_tag(&[Problem { is_stuck: true, ..of(Storage) }, of(Listen)]), Some("disk_stuck"));
+        assert_eq!(health_tag(&[of(Storage)]), Some("writes_refused"));
+        assert_eq!(health_tag(&[of(Config)]), Some("config"));
+    }
+
+    #[test]
+    fn a_stuck_sync_names_the_peer_that_is_stuck_longest() {
+        assert_eq!(sync_stuck(&[]), None);
+        let peers = [("bob", 61), ("cleo", 90)].map(|(name, s)| (name.to_owned(), Duration::from_secs(s)));
+        let problem = sync_stuck(&peers).unwrap();
+        assert!(problem.message.starts_with("the sync with cleo and 1 more has made no progress for "));
+        assert_eq!(health_tag(&[problem]), Some("sync_stuck"));
+    }
+}

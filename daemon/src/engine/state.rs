@@ -1,0 +1,362 @@
+//! The state of a daemon that outlives its engines. Operations and background tasks share it.
+
+use super::health::{Problem, ProblemKind, Problems};
+use super::registration::Registration;
+use super::{Command, Engine, Seed, StopMode, StopReason, stopping};
+use crate::config::Config;
+use crate::events::bus::EventBus;
+use crate::events::history::History;
+use crate::events::{EventSink, LogEvent};
+use crate::http;
+use crate::net::mdns::Lan;
+use crate::store::home::{Home, Papers};
+use chinwag_api::event::Level;
+use chinwag_api::runtime::{Claim, Entry};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX, TAGS_MAX};
+use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
+use chinwag_os::{clock, lock};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{RwLock, watch};
+use tokio::time::{sleep, timeout};
+
+/// Time for the sockets of a new engine to open.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay between a failed restart and the daemon's exit, in which the client gets its reply.
+const EXIT_DELAY: Duration = Duration::from_millis(250);
+/// Time that a health check waits while one engine replaces another.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A running daemon: its settings, its data directory, its events, and the current [`Engine`].
+pub(crate) struct State {
+    config: Config,
+    home: Home,
+    name: Name,
+    started: Moment,
+    events: EventSink,
+    history: History,
+    locks: OperationLocks,
+    /// Write-locked during a restart, and `None` after the shutdown.
+    engine: RwLock<Option<Arc<Engine>>>,
+    registration: Registration,
+    /// The listen addresses of the current engine.
+    addresses: watch::Sender<Vec<Address>>,
+    stop: watch::Sender<Option<StopReason>>,
+    /// The operator's current tags; `config` has those of the start.
+    tags: Mutex<Tags>,
+    health_tag: Mutex<Option<&'static str>>,
+    lan: Mutex<Lan>,
+    requests: http::Room,
+    answers: http::Room,
+    reported: Problems,
+}
+
+/// One lock for each operation that must not run twice at a time.
+#[derive(Default)]
+pub(crate) struct OperationLocks {
+    /// Held while an overlay is founded or joined.
+    pub(crate) join: tokio::sync::Mutex<()>,
+    /// Held while the store is checked, which needs as much memory as the state.
+    pub(crate) check: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the data directory is examined.
+    pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
+    /// Held while a snapshot is taken.
+    pub(crate) snapshot: tokio::sync::Mutex<()>,
+}
+
+/// The fate of a daemon's store when it enters an overlay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExistingStore {
+    /// Its keys become the overlay's.
+    Keep,
+    /// The next engine starts with an empty store.
+    SetAside,
+}
+
+impl State {
+    /// Starts the first engine. `claim` is the daemon's name in the runtime directory, if it serves the API.
+    pub(crate) async fn start(
+        config: Config,
+        home: Home,
+        claim: Option<Claim>,
+        events: EventSink,
+        seed: Option<Seed>,
+    ) -> Result<Arc<Self>, Failure> {
+        let me = home.keypair(clock::entropy)?.id();
+        let mut state = State {
+            name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
+            history: History::open(home.history_path(), me, clock::wall(), events.clone()),
+            tags: Mutex::new(config.tags.clone()),
+            health_tag: Mutex::default(),
+            config,
+            home,
+            started: clock::now(),
+            events,
+            locks: OperationLocks::default(),
+            engine: RwLock::default(),
+            registration: Registration::new(claim),
+            addresses: watch::Sender::default(),
+            stop: watch::Sender::default(),
+            lan: Mutex::default(),
+            requests: http::Room::new(API_REQUESTS_BYTES_MAX),
+            answers: http::Room::new(API_ANSWERS_BYTES_MAX),
+            reported: Problems::default(),
+        };
+        state.engine = RwLock::new(Some(state.start_engine(seed).await?));
+        state.started = clock::now();
+        Ok(Arc::new(state))
+    }
+
+    /// The settings at the start.
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(crate) fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// The member's name, with a suffix if another daemon of this machine has the configured one.
+    pub(crate) fn name(&self) -> &Name {
+        &self.name
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        clock::now().since(self.started)
+    }
+
+    pub(crate) fn events(&self) -> &EventSink {
+        &self.events
+    }
+
+    pub(crate) fn bus(&self) -> &EventBus {
+        self.events.bus()
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    pub(crate) fn locks(&self) -> &OperationLocks {
+        &self.locks
+    }
+
+    pub(crate) fn registration(&self) -> &Registration {
+        &self.registration
+    }
+
+    /// The status of discovery on the local network.
+    pub(crate) fn lan(&self) -> &Mutex<Lan> {
+        &self.lan
+    }
+
+    pub(crate) fn requests(&self) -> &http::Room {
+        &self.requests
+    }
+
+    pub(crate) fn answers(&self) -> &http::Room {
+        &self.answers
+    }
+
+    /// The problems that background tasks report.
+    pub(crate) fn reported(&self) -> &Problems {
+        &self.reported
+    }
+
+    /// All current problems; empty if the daemon is healthy. It returns even while the disk or the node hangs.
+    pub(crate) async fn problems(&self) -> Vec<Problem> {
+        match timeout(RESTART_TIMEOUT, self.engine()).await {
+            Ok(Ok(engine)) => [engine.problems(), self.reported.list()].concat(),
+            Ok(Err(stopping)) => {
+                vec![Problem::new(ProblemKind::Leaving, stopping.message, "start it again: chinwag up")]
+            }
+            Err(_) => {
+                let message = "the daemon is restarting its node, and that takes longer than usual";
+                vec![Problem::new(ProblemKind::Restarting, message, "see the daemon's log")]
+            }
+        }
+    }
+
+    /// The current engine. Waits for a restart in progress.
+    ///
+    /// # Errors
+    /// `leaving` if the daemon is stopping.
+    pub(crate) async fn engine(&self) -> Result<Arc<Engine>, Failure> {
+        self.engine.read().await.clone().ok_or_else(stopping)
+    }
+
+    /// The current engine; `None` during a restart and after the shutdown.
+    pub(crate) fn try_engine(&self) -> Option<Arc<Engine>> {
+        self.engine.try_read().ok()?.clone()
+    }
+
+    /// The engine, for a request that only a member may serve.
+    ///
+    /// # Errors
+    /// `not_member` if this node no longer belongs to its overlay: its state is out of date, and its writes reach no member.
+    pub(crate) async fn member_engine(&self) -> Result<Arc<Engine>, Failure> {
+        let engine = self.engine().await?;
+        engine.check_member()?;
+        Ok(engine)
+    }
+
+    /// Removes the engine for the shutdown. Later requests fail with `leaving`.
+    pub(crate) async fn take_engine(&self) -> Option<Arc<Engine>> {
+        self.engine.write().await.take()
+    }
+
+    /// Asks the daemon's owner to shut it down. The first reason wins.
+    pub(crate) fn stop(&self, reason: StopReason) {
+        self.stop.send_if_modified(|stop| {
+            let is_first = stop.is_none();
+            stop.get_or_insert(reason);
+            is_first
+        });
+    }
+
+    /// Waits for a call of [`State::stop`], and returns its reason.
+    pub(crate) async fn stopped(&self) -> StopReason {
+        let reason = self.stop.subscribe().wait_for(Option::is_some).await.map(|reason| reason.clone());
+        reason.ok().flatten().expect("a reason, because `self` owns the sender")
+    }
+
+    /// Stores `papers`, stops the engine and starts another. Dropping the future doesn't interrupt the restart.
+    ///
+    /// # Errors
+    /// If storing fails, nothing changes. If the new engine doesn't start, a store that was set aside is restored, and the
+    /// daemon stops with that error.
+    pub(crate) async fn restart(
+        self: &Arc<Self>,
+        papers: &Papers,
+        seed: Option<Seed>,
+        store: ExistingStore,
+    ) -> Result<(), Failure> {
+        match store {
+            ExistingStore::Keep => self.home.keep(papers)?,
+            ExistingStore::SetAside => self.home.keep_without_store(papers)?,
+        }
+        tokio::spawn(self.clone().replace_engine(seed, store)).await.unwrap_or_else(|panic| {
+            self.stop(StopReason::Failed(panic.to_string()));
+            Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(panic.to_string()))
+        })
+    }
+
+    /// Replaces the engine by one whose generation is higher than `floor`.
+    pub(crate) async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
+        // The store must be closed before its generation is raised.
+        self.engine().await?.stop(StopMode::Restart).await;
+        crate::store::state::raise_generation(&self.home.store_path(), floor)?;
+        self.clone().replace_engine(None, ExistingStore::Keep).await
+    }
+
+    async fn replace_engine(
+        self: Arc<Self>,
+        seed: Option<Seed>,
+        store: ExistingStore,
+    ) -> Result<(), Failure> {
+        let mut slot = self.engine.write().await;
+        if let Some(old) = slot.take() {
+            old.stop(StopMode::Stop).await;
+        }
+        self.addresses.send_replace(Vec::new());
+        let mut failure = match self.start_engine(seed).await {
+            Ok(engine) => {
+                *slot = Some(engine);
+                return Ok(());
+            }
+            Err(failure) => failure,
+        };
+        if store == ExistingStore::SetAside
+            && let Err(why) = self.home.restore_store()
+        {
+            failure = failure.because(why.to_string());
+        }
+        drop(slot);
+        let reason = StopReason::Failed(failure.to_string());
+        tokio::spawn(async move {
+            sleep(EXIT_DELAY).await;
+            self.stop(reason);
+        });
+        Err(failure)
+    }
+
+    async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
+        let config = Config { tags: self.all_tags(), ..self.config.clone() };
+        let (events, history, addresses) =
+            (self.events.clone(), self.history.clone(), self.addresses.clone());
+        Engine::start(&self.home, &config, &self.name, seed, events, history, addresses).await.map(Arc::new)
+    }
+
+    /// Updates the daemon's entry in the runtime directory. A member has none until its addresses are known.
+    pub(crate) async fn publish(&self) {
+        let Ok(engine) = self.engine().await else { return };
+        let (papers, addresses) = (engine.papers(), self.addresses());
+        let port = addresses.first().map(|address| address.socket.port());
+        if papers.is_some() && port.is_none() {
+            return;
+        }
+        let published = self.registration.publish(|socket| Entry {
+            name: self.name.clone(),
+            pid: std::process::id(),
+            socket,
+            data: self.home.dir().to_owned(),
+            overlay: papers.map(|papers| papers.overlay()),
+            overlay_name: papers.map(|papers| papers.name.clone()),
+            id: engine.id(),
+            addresses,
+        });
+        match (published, port) {
+            (Ok(true), Some(port)) => self.home.remember_port(port),
+            (Ok(_), _) => {}
+            (Err(why), _) => {
+                self.events.emit(LogEvent::new(Level::Warn, "runtime.unwritable").with("why", why))
+            }
+        }
+    }
+
+    /// Replaces the operator's tags, and gossips them. They also apply to later engines.
+    pub(crate) async fn set_tags(&self, tags: Tags) -> Result<(), Failure> {
+        *lock(&self.tags) = tags;
+        self.gossip_tags().await
+    }
+
+    /// Sets or removes the tag `health`, and gossips it.
+    pub(crate) async fn set_health_tag(&self, health: Option<&'static str>) -> Result<(), Failure> {
+        *lock(&self.health_tag) = health;
+        self.gossip_tags().await
+    }
+
+    async fn gossip_tags(&self) -> Result<(), Failure> {
+        let tags = chinwag_membership::Input::Tags(self.all_tags());
+        Ok(self.engine().await?.send(Command::Input(tags.into()))?)
+    }
+
+    /// The operator's tags and the health tag. The latter replaces a tag of its name, and is omitted at [`TAGS_MAX`].
+    fn all_tags(&self) -> Tags {
+        let mut tags = lock(&self.tags).clone();
+        if let Some(health) = *lock(&self.health_tag)
+            && (tags.len() < TAGS_MAX || tags.contains_key(tag::HEALTH))
+        {
+            tags.insert(tag::HEALTH.to_owned(), health.to_owned());
+        }
+        tags
+    }
+
+    /// The listen addresses, with concrete ports.
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        self.addresses.borrow().clone()
+    }
+
+    /// Subscribes to changes of the listen addresses.
+    pub(crate) fn watch_addresses(&self) -> watch::Receiver<Vec<Address>> {
+        self.addresses.subscribe()
+    }
+
+    /// Waits until the sockets are open, and returns their addresses; none after [`LISTEN_TIMEOUT`].
+    pub(crate) async fn addresses_opened(&self) -> Vec<Address> {
+        let mut addresses = self.addresses.subscribe();
+        let opened = timeout(LISTEN_TIMEOUT, addresses.wait_for(|known| !known.is_empty())).await;
+        opened.ok().and_then(Result::ok).map(|known| known.clone()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,44 @@
+//! Replaces the API's socket after it was deleted.
+
+use super::bind;
+use crate::engine::State;
+use crate::events::LogEvent;
+use chinwag_api::Failure;
+use chinwag_api::event::Level;
+use chinwag_api::runtime::Runtime;
+use std::time::Duration;
+use tokio::net::UnixListener;
+use tokio::time::sleep;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Waits until the socket's file is deleted.
+pub(super) async fn deleted(state: &State) {
+    while state.registration().socket().exists() {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Claims the name and binds the socket again: in the same directory, or else in the user's current runtime directory.
+pub(super) async fn claim_again(state: &State) -> UnixListener {
+    state.registration().release();
+    loop {
+        let dir = state.config().runtime_dir.as_ref().expect("a directory, because there was a socket");
+        let claim = Runtime::at(dir).claim(state.name()).or_else(|_| Runtime::of_user().claim(state.name()));
+        match claim.map_err(Failure::from).and_then(|claim| Ok((bind(claim.socket())?, claim))) {
+            Ok((listener, claim)) => {
+                let socket = claim.socket().display().to_string();
+                state.events().emit(LogEvent::new(Level::Info, "runtime.moved").with("socket", socket));
+                state.registration().replace(claim);
+                state.publish().await;
+                return listener;
+            }
+            Err(why) => {
+                state
+                    .events()
+                    .emit(LogEvent::new(Level::Debug, "runtime.unwritable").with("why", why.to_string()));
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,30 @@
+//! Handles an engine that stops by itself: restarts it if its generation is outdated, and otherwise stops the daemon.
+
+use crate::engine::{State, StopReason};
+use chinwag_base::limits::GENERATION_RAISES_MAX;
+use std::sync::Arc;
+
+pub(super) async fn watch(state: Arc<State>) {
+    let mut raises = 0;
+    while let Ok(stopped) = state.engine().await.map(|engine| engine.stopped()) {
+        let reason = stopped.await;
+        if let StopReason::Outdated(generation) = reason
+            && raises < GENERATION_RAISES_MAX
+        {
+            raises += 1;
+            match state.restart_above(generation).await {
+                Ok(()) => continue,
+                Err(failure) => return state.stop(StopReason::Failed(failure.to_string())),
+            }
+        }
+        // A restart has stopped the engine, and started the next one.
+        if state.engine().await.is_ok_and(|engine| !engine.has_stopped()) {
+            continue;
+        }
+        if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
+            // `Handle::stopped` reports a marker that couldn't be written.
+            let _ = state.home().mark_superseded();
+        }
+        return state.stop(reason);
+    }
+}
