@@ -5,9 +5,8 @@ use crate::text::{Side, table};
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
 use chinwag_base::key::printable;
-use rustix::event::{PollFd, PollFlags, poll};
+use chinwag_os::stdio::wait_for_stdout_close;
 use std::io::{self, IsTerminal as _, Write};
-use std::os::fd::AsFd;
 
 /// When to colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -136,8 +135,8 @@ impl Output {
         let (sender, closed) = tokio::sync::oneshot::channel();
         if self.is_standard {
             // Without the thread, the next write still ends the command.
-            let _ = std::thread::Builder::new()
-                .spawn(move || wait_for_hangup(io::stdout()).map(|()| sender.send(())));
+            let _ =
+                std::thread::Builder::new().spawn(move || wait_for_stdout_close().map(|()| sender.send(())));
         }
         async {
             if closed.await.is_err() {
@@ -238,17 +237,6 @@ impl Output {
             text += &format!("\n  {} {}", self.paint_prose(Tone::Heading, "try:"), tries.join("    or: "));
         }
         self.prose(&text)
-    }
-}
-
-/// Blocks until the other end of a pipe, socket or terminal is closed; for ever for a file.
-fn wait_for_hangup(output: impl AsFd) -> io::Result<()> {
-    // Errors and hang-ups are reported without being requested.
-    let mut polled = [PollFd::new(&output, PollFlags::empty())];
-    rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
-    match polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
-        true => Ok(()),
-        false => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 

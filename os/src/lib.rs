@@ -4,9 +4,23 @@
 //! `imp`, has the system calls. A port adds a file beside each `unix.rs`. Only Unix is implemented.
 
 pub mod clock;
+pub mod dirs;
+pub mod fs;
+mod host;
+pub mod process;
 mod progress;
+#[cfg(feature = "tokio")]
+pub mod reaper;
+pub mod service;
+#[cfg(feature = "tokio")]
+pub mod signal;
+pub mod socket;
+pub mod stdio;
+mod user;
 
+pub use host::host_name;
 pub use progress::Progress;
+pub use user::User;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -3,6 +3,7 @@
 use super::{Client, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Kind};
 use crate::schema::{Schema, from_json};
+use chinwag_os::socket::LocalStream;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
@@ -12,7 +13,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::time::Duration;
-use tokio::net::UnixStream;
 
 /// The name of this client in its requests.
 const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
@@ -93,7 +93,7 @@ impl Client {
         content: &str,
         accept: &str,
     ) -> Result<Incoming, Failure> {
-        let stream = UnixStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
+        let stream = LocalStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|e| gone(&e))?;
         // It ends by itself when the reply has been read or dropped; how it ended shows in the reply.

@@ -1,13 +1,14 @@
 //! Taking a name, so that no two daemons of a user answer to one.
 
-use super::entry::{process_runs, read, socket_answers};
+use super::entry::read;
 use super::{Entry, Runtime, RuntimeError, SUFFIX_MAX};
 use crate::schema::to_json;
 use chinwag_base::limits::{NAME_BYTES_MAX, SOCKET_PATH_BYTES_MAX};
 use chinwag_base::{Digest, Name};
-use std::fs::{File, OpenOptions};
+use chinwag_os::fs::private_options;
+use chinwag_os::{process, socket};
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// A name that this process holds until it drops the claim, which removes the entry and the socket.
@@ -41,11 +42,10 @@ impl Runtime {
     fn try_claim(&self, name: Name) -> Result<Option<Claim>, RuntimeError> {
         let lock = self.path().join(format!(".{name}.lock"));
         let failed = |what, path: &Path, error| RuntimeError::Io { what, path: path.to_owned(), error };
-        let held = OpenOptions::new()
+        let held = private_options()
             .create(true)
             .truncate(false)
             .write(true)
-            .mode(0o600)
             .open(&lock)
             .map_err(|error| failed("open", &lock, error))?;
         match held.try_lock() {
@@ -56,7 +56,7 @@ impl Runtime {
         let file = self.path().join(format!("{name}.json"));
         let socket = self.socket_of(&name)?;
         // The lock is free, so the files here are stale, unless a cleaner has deleted the lock file of a running daemon.
-        if read(&file).is_ok_and(|e| process_runs(e.pid) && socket_answers(&e.socket)) {
+        if read(&file).is_ok_and(|e| process::is_running(e.pid) && socket::is_listening(&e.socket)) {
             return Ok(None);
         }
         for path in [&file, &socket] {
@@ -105,7 +105,7 @@ impl Claim {
     pub fn publish(&self, entry: &Entry) -> io::Result<()> {
         let draft = self.file.with_extension("draft");
         remove(&draft)?;
-        let mut file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&draft)?;
+        let mut file = private_options().create_new(true).write(true).open(&draft)?;
         file.write_all(to_json(entry).as_bytes())?;
         file.write_all(b"\n")?;
         std::fs::rename(&draft, &self.file)

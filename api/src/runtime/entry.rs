@@ -2,10 +2,9 @@
 
 use super::{ENTRIES_MAX, ENTRY_BYTES_MAX, Runtime, RuntimeError};
 use chinwag_base::{Address, Name, NodeId, OverlayId, OverlayName};
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use chinwag_os::{process, socket};
 use serde::{Deserialize, Serialize};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// `NAME.json`: a daemon that runs.
@@ -57,8 +56,8 @@ impl Runtime {
         let mut listing = Listing::default();
         for path in self.files()? {
             let why = match read(&path) {
-                Ok(entry) if !process_runs(entry.pid) => format!("process {} is gone", entry.pid),
-                Ok(entry) if !socket_answers(&entry.socket) => "its socket refuses".to_owned(),
+                Ok(entry) if !process::is_running(entry.pid) => format!("process {} is gone", entry.pid),
+                Ok(entry) if !socket::is_listening(&entry.socket) => "its socket refuses".to_owned(),
                 Ok(entry) => {
                     listing.live.push(entry);
                     continue;
@@ -108,11 +107,7 @@ impl Runtime {
 
 /// Reads one entry. The error says in a few words what is wrong with the file.
 pub(super) fn read(path: &Path) -> Result<Entry, String> {
-    use rustix::fs::{Mode, OFlags};
-    // Without blocking on a pipe and without following a link that was put here.
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = rustix::fs::open(path, flags, Mode::empty()).map_err(|e| io::Error::from(e).to_string())?;
-    let file = File::from(file);
+    let file = chinwag_os::fs::open_untrusted(path).map_err(|e| e.to_string())?;
     if !file.metadata().is_ok_and(|m| m.is_file()) {
         return Err("not a file".into());
     }
@@ -127,23 +122,6 @@ pub(super) fn read(path: &Path) -> Result<Entry, String> {
         return Err("its name is not the file's".into());
     }
     Ok(entry)
-}
-
-/// Whether the process exists; another user's counts too.
-pub(super) fn process_runs(pid: u32) -> bool {
-    let Some(pid) = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw) else { return false };
-    !matches!(rustix::process::test_kill_process(pid), Err(rustix::io::Errno::SRCH))
-}
-
-/// Whether a process listens on the socket. It never waits: a suspended daemon with a full queue still listens.
-pub(super) fn socket_answers(path: &Path) -> bool {
-    let connect = || {
-        let address = SocketAddrUnix::new(path)?;
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-        rustix::net::connect(&socket, &address)
-    };
-    matches!(connect(), Ok(()) | Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INPROGRESS))
 }
 
 #[cfg(test)]

@@ -10,15 +10,15 @@
 
 mod claim;
 mod entry;
-mod places;
 
 pub use claim::Claim;
 pub use entry::{Entry, Listing, Passed};
 
 use crate::failure::{Failure, Kind};
-use std::ffi::OsString;
+use chinwag_os::fs::{Access, create_private_dir_all};
+use chinwag_os::{User, dirs};
+use std::collections::BTreeSet;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 /// Overrides the directory.
@@ -39,17 +39,17 @@ pub enum RuntimeError {
         /// The directory.
         path: PathBuf,
         /// The directory's owner.
-        owner: u32,
+        owner: User,
         /// The user of this process.
-        me: u32,
+        me: User,
     },
     /// Its mode lets other users in.
-    #[error("{} is open to other users (mode {mode:03o})", path.display())]
+    #[error("{} is open to other users ({access})", path.display())]
     Loose {
         /// The directory.
         path: PathBuf,
-        /// Its mode.
-        mode: u32,
+        /// Its permissions.
+        access: Access,
     },
     /// It is a file or a symbolic link.
     #[error("{} is not a directory", path.display())]
@@ -91,9 +91,9 @@ impl From<RuntimeError> for Failure {
     fn from(error: RuntimeError) -> Failure {
         let failure = Failure::new(Kind::Permission, error.to_string());
         match error {
-            RuntimeError::Loose { path, .. } => failure
+            RuntimeError::Loose { path, access } => failure
                 .because("a program that can write there could pose as your daemon")
-                .hint(format!("chmod 700 {}", path.display())),
+                .hint(access.restrict_command(&path)),
             RuntimeError::Foreign { .. } | RuntimeError::NotADirectory { .. } => failure
                 .because("a program that can write there could pose as your daemon")
                 .hint(format!("set {RUNTIME_DIR_ENV} to a directory of your own")),
@@ -120,30 +120,19 @@ impl Runtime {
     /// The directory of the user that runs this process, and those [elsewhere](Self::elsewhere) unless
     /// `$CHINWAG_RUNTIME_DIR` names the only one. Nothing is created.
     pub fn of_user() -> Self {
-        let me = rustix::process::getuid().as_raw();
-        let own = |path: &Path| std::fs::metadata(path).is_ok_and(|m| m.is_dir() && m.uid() == me);
-        let mut runtime = Runtime::resolve(|name| std::env::var_os(name), own, me);
-        match std::env::var_os(RUNTIME_DIR_ENV) {
-            Some(named) if runtime.path == Path::new(&named) => runtime.root_may_list = true,
-            _ => runtime.elsewhere = places::elsewhere(&runtime.path, me),
-        }
-        runtime
+        Runtime::resolve(std::env::var_os(RUNTIME_DIR_ENV).map(PathBuf::from))
     }
 
-    /// The directory by these rules. `usable` says whether `$XDG_RUNTIME_DIR` exists and belongs to the user, which
-    /// it does not after `sudo -E` or in a container.
-    pub fn resolve(
-        env: impl Fn(&str) -> Option<OsString>,
-        usable: impl Fn(&Path) -> bool,
-        user: u32,
-    ) -> Self {
-        let path = |name: &str| env(name).map(PathBuf::from).filter(|p| p.is_absolute());
-        // Cron jobs have no $XDG_RUNTIME_DIR, and must find the daemon of the user's session.
-        let session = path("XDG_RUNTIME_DIR").unwrap_or_else(|| format!("/run/user/{user}").into());
-        let chosen = path(RUNTIME_DIR_ENV)
-            .or_else(|| usable(&session).then(|| session.join("chinwag")))
-            .unwrap_or_else(|| places::in_tmp(user));
-        Runtime::at(chosen)
+    fn resolve(from_env: Option<PathBuf>) -> Self {
+        let shared = |path| Runtime { root_may_list: true, ..Runtime::at(path) };
+        if let Some(path) = from_env.filter(|path| path.is_absolute()) {
+            return shared(path);
+        }
+        let own = dirs::runtime();
+        let mut seen = BTreeSet::from([own.clone()]);
+        let others =
+            dirs::runtime_candidates().into_iter().filter(|path| path.is_dir() && seen.insert(path.clone()));
+        Runtime { elsewhere: others.map(shared).collect(), ..Runtime::at(own) }
     }
 
     /// The directory at this path.
@@ -170,7 +159,7 @@ impl Runtime {
         if self.path.to_str().is_none() {
             return Err(RuntimeError::NotUtf8 { path: self.path.clone() });
         }
-        match std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.path) {
+        match create_private_dir_all(&self.path) {
             Ok(()) => {}
             // The check reports what is in the way.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -192,15 +181,15 @@ impl Runtime {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(RuntimeError::Io { what: "look at", path: path(), error }),
         };
-        let me = rustix::process::getuid().as_raw();
+        let (me, access) = (User::current(), Access::of(&meta));
         if !meta.is_dir() {
             return Err(RuntimeError::NotADirectory { path: path() });
         }
-        if meta.uid() != me && !(self.root_may_list && me == 0) {
-            return Err(RuntimeError::Foreign { path: path(), owner: meta.uid(), me });
+        if access.owner() != me && !(self.root_may_list && me.is_superuser()) {
+            return Err(RuntimeError::Foreign { path: path(), owner: access.owner(), me });
         }
-        if meta.mode() & 0o077 != 0 {
-            return Err(RuntimeError::Loose { path: path(), mode: meta.mode() & 0o777 });
+        if !access.is_private() {
+            return Err(RuntimeError::Loose { path: path(), access });
         }
         Ok(true)
     }
@@ -211,21 +200,11 @@ mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
 
-    fn resolve(vars: &[(&str, &str)], usable: bool) -> PathBuf {
-        let env = |name: &str| vars.iter().find(|(n, _)| *n == name).map(|(_, v)| OsString::from(v));
-        Runtime::resolve(env, |_| usable, 1000).path
-    }
-
     #[test]
-    fn the_directory_is_the_nearest_that_is_ones_own() {
-        let xdg = ("XDG_RUNTIME_DIR", "/run/user/1000");
-        assert_eq!(resolve(&[xdg], true), Path::new("/run/user/1000/chinwag"));
-        assert_eq!(resolve(&[xdg], false), Path::new("/tmp/chinwag-1000"), "another user's");
-        for unset in [&[][..], &[("XDG_RUNTIME_DIR", "here")], &[("XDG_RUNTIME_DIR", "")]] {
-            assert_eq!(resolve(unset, true), Path::new("/run/user/1000/chinwag"), "as in a cron job");
-            assert_eq!(resolve(unset, false), Path::new("/tmp/chinwag-1000"));
-        }
-        assert_eq!(resolve(&[xdg, (RUNTIME_DIR_ENV, "/x")], true), Path::new("/x"));
+    fn an_absolute_path_in_the_environment_is_the_only_directory() {
+        let runtime = Runtime::resolve(Some("/x".into()));
+        assert_eq!((runtime.path(), runtime.elsewhere().len()), (Path::new("/x"), 0));
+        assert_eq!(Runtime::resolve(Some("relative".into())).path(), dirs::runtime());
     }
 
     #[test]
@@ -235,7 +214,7 @@ mod tests {
         assert!(!runtime.check().unwrap(), "missing is no error");
         runtime.create().unwrap();
         assert!(runtime.check().unwrap());
-        assert_eq!(std::fs::metadata(runtime.path()).unwrap().mode() & 0o777, 0o700);
+        assert_eq!(std::fs::metadata(runtime.path()).unwrap().permissions().mode() & 0o777, 0o700);
         runtime.create().unwrap();
     }
 
@@ -246,7 +225,7 @@ mod tests {
         std::fs::create_dir(&loose).unwrap();
         std::fs::set_permissions(&loose, std::fs::Permissions::from_mode(0o755)).unwrap();
         let error = Runtime::at(&loose).create().unwrap_err();
-        assert!(matches!(error, RuntimeError::Loose { mode: 0o755, .. }), "{error}");
+        assert!(error.to_string().ends_with("is open to other users (mode 755)"), "{error}");
         let failure = Failure::from(error);
         assert_eq!(failure.tries, [format!("chmod 700 {}", loose.display())]);
 

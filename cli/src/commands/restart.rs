@@ -1,5 +1,5 @@
 use super::Context;
-use crate::{End, choose, daemon, process, text};
+use crate::{End, choose, daemon, text};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest};
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
@@ -47,7 +47,7 @@ async fn started(
 ) -> Result<Status, Failure> {
     let begun = Instant::now();
     while begun.elapsed() < START_WITHIN {
-        if process::is_gone(reply.pid) {
+        if !chinwag_os::process::is_running(reply.pid) {
             let why = daemon::failure_in_log(&before.data, log, None);
             let what = format!("{} has stopped, and did not start again", printable(&reply.name));
             let mut failure = Failure::new(why.kind, what).because(why.message);

@@ -10,13 +10,12 @@ use chinwag_api::{
 };
 use chinwag_base::key::printable;
 use chinwag_daemon::snapshots::Snapshot;
+use chinwag_os::fs::private_options;
 use futures::future::try_join_all;
 use jiff::Zoned;
 use serde::Serialize;
 use std::collections::VecDeque;
-use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Keys written at once, at most.
@@ -221,7 +220,7 @@ fn batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
 }
 
 fn append(path: &Path, lines: &str) -> std::io::Result<()> {
-    let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    let mut file = private_options().append(true).create(true).open(path)?;
     file.write_all(lines.as_bytes())?;
     file.sync_all()
 }

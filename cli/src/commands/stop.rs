@@ -3,8 +3,6 @@ use crate::called::quoted;
 use crate::{End, daemon, process, text};
 use chinwag_api::{Exit, Status, StopRequest};
 use chinwag_base::key::printable;
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt as _;
 
 /// End the daemon; it stays a member of its overlay
 ///
@@ -38,8 +36,8 @@ pub(super) fn up(context: &Context, status: &Status) -> String {
     if !is_default {
         command += &format!(" --data {}", quoted(status.data.as_os_str()));
     }
-    let line = std::fs::read(format!("/proc/{}/cmdline", status.pid)).unwrap_or_default();
-    let mut words = line.split(|byte| *byte == 0).map(OsStr::from_bytes);
+    let line = chinwag_os::process::command_line(status.pid);
+    let mut words = line.iter().map(|word| word.as_os_str());
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
         let (name, value) = text.split_once('=').map_or((&*text, None), |(name, value)| (name, Some(value)));

@@ -110,12 +110,7 @@ pub(crate) async fn send(client: &Client, request: &WriteRequest) -> Result<Writ
         return client.write(request).await;
     }
     let begun_unix_ms = now_unix_ms();
-    let interrupted = async {
-        // Without a handler for the signal, the process ends as it would have.
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    };
+    let interrupted = chinwag_os::signal::ctrl_c();
     tokio::select! {
         reply = client.write(request) => reply,
         () = interrupted => Err(interruption(client, request, begun_unix_ms).await),

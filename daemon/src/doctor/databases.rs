@@ -3,9 +3,9 @@
 use super::size;
 use chinwag_api::Finding;
 use chinwag_base::limits::{BLOB_STORE_BYTES_MAX, STATE_BYTES_MAX};
+use chinwag_os::fs::Access;
 use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 /// One of them. A further one is a row of [`ALL`].
@@ -71,11 +71,10 @@ impl Database {
                 return Some(Finding::bad(check, message, hint));
             }
         };
-        let mode = meta.mode() & 0o777;
-        if mode & 0o077 != 0 {
-            let message =
-                format!("other users can read {} (mode {mode:03o}), which has {holds}", path.display());
-            return Some(Finding::bad(check, message, format!("chmod 600 {}", path.display())));
+        let access = Access::of(&meta);
+        if !access.is_private() {
+            let message = format!("other users can read {} ({access}), which has {holds}", path.display());
+            return Some(Finding::bad(check, message, access.restrict_command(&path)));
         }
         Some(self.judge(meta.len()))
     }

@@ -5,9 +5,10 @@ use crate::config::{Config, DaemonArgs};
 use crate::store::home::{Home, Papers};
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{NodeId, OverlayId};
-use std::fs::{self, OpenOptions};
+use chinwag_os::User;
+use chinwag_os::fs::{Access, free_bytes, private_options};
+use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -116,30 +117,28 @@ fn of_failure(check: &str, failure: &Failure) -> Finding {
 }
 
 fn directory(dir: &Path, meta: &fs::Metadata) -> Finding {
-    let mode = meta.mode() & 0o777;
-    let me = rustix::process::geteuid().as_raw();
+    let (access, me) = (Access::of(meta), User::current());
     let place = dir.display();
-    if meta.uid() != me && me != 0 {
-        let message = format!("{place} belongs to user {}, and this is user {me}", meta.uid());
+    if access.owner() != me && !me.is_superuser() {
+        let message = format!("{place} belongs to user {}, and this is user {me}", access.owner());
         return Finding::bad(
             "data",
             message,
             "run the daemon as that user, or use another directory: --data DIR",
         );
     }
-    if mode & 0o022 != 0 {
-        let message = format!("other users can write to {place} (mode {mode:03o}) and replace its keys");
-        return Finding::bad("data", message, format!("chmod 700 {place}"));
+    if access.is_writable_by_others() {
+        let message = format!("other users can write to {place} ({access}) and replace its keys");
+        return Finding::bad("data", message, access.restrict_command(dir));
     }
-    Finding::good("data", format!("{place} is yours (mode {mode:03o})"))
+    Finding::good("data", format!("{place} is yours ({access})"))
 }
 
 fn disk(dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
     let room = "free space on the disk, or move the data directory to another one";
-    match rustix::fs::statvfs(dir) {
-        Ok(stat) => {
-            let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+    match free_bytes(dir) {
+        Ok(free) => {
             let message = format!("{} free", size(free));
             findings.push(match free {
                 _ if free < FREE_BYTES_BAD => {
@@ -183,7 +182,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
 fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
     let path = dir.join(format!("doctor-{}.tmp", std::process::id()));
     let measure = || -> std::io::Result<Duration> {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let mut file = private_options().write(true).create_new(true).open(&path)?;
         let mut times = [Duration::ZERO; FSYNCS];
         for time in &mut times {
             let began = Instant::now();

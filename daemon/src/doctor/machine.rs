@@ -2,7 +2,7 @@
 
 use chinwag_api::Finding;
 use chinwag_base::limits::{ADMISSIONS_MAX, CONNECTIONS_MAX};
-use rustix::process::{Resource, getrlimit};
+use chinwag_os::process::{open_files, open_files_limit};
 
 /// Files beside connections: store, log, sockets to listen on, clients of the API.
 const FILES_BESIDE: u64 = 128;
@@ -11,9 +11,7 @@ const FILES_NEEDED: u64 = (CONNECTIONS_MAX + ADMISSIONS_MAX) as u64 + FILES_BESI
 
 /// Examines the limits of the process that calls it.
 pub fn examine_machine() -> Vec<Finding> {
-    let limit = getrlimit(Resource::Nofile).current;
-    let open = std::fs::read_dir("/proc/self/fd").map(|files| files.count() as u64).ok();
-    vec![files(limit, open)]
+    vec![files(open_files_limit(), open_files())]
 }
 
 /// A `limit` of `None` means unlimited.

@@ -9,10 +9,10 @@ use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX};
+use chinwag_os::fs::private_options;
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Bytes of the file from which it is written anew, with the events that are kept in memory.
@@ -123,7 +123,7 @@ impl BacklogFile {
 
     fn replace(&self, text: &str) -> io::Result<()> {
         let new = self.path.with_extension("new");
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new);
+        let file = private_options().write(true).create(true).truncate(true).open(&new);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
         // On a full disk the store needs the space.
         written.and_then(|()| fs::rename(&new, &self.path)).inspect_err(|_| drop(fs::remove_file(&new)))

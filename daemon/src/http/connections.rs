@@ -11,12 +11,13 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
     API_BUFFER_BYTES_MAX, API_CONNECTIONS_MAX, API_RECEIVE_MS_MAX, API_TURNED_AWAY_MAX, API_UNREAD_MS_MAX,
 };
+use chinwag_os::User;
+use chinwag_os::socket::{LocalListener, LocalStream};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_io_timeout::TimeoutStream;
@@ -25,13 +26,13 @@ use tokio_io_timeout::TimeoutStream;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
 
 /// Serves `router` to the user's own programs and root's until the task is aborted. Connections that are open then stay.
-pub(super) async fn serve(listener: UnixListener, router: Router, log: EventSink) {
+pub(super) async fn serve(listener: LocalListener, router: Router, log: EventSink) {
     let places = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
     let standing = Arc::new(Semaphore::new(API_TURNED_AWAY_MAX));
     let busy = Router::new().fallback(turn_away);
     loop {
         let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+            Ok(stream) => stream,
             Err(error) => {
                 log.emit(LogEvent::new(Level::Warn, "api.unaccepted").with("why", error.to_string()));
                 sleep(ACCEPT_AGAIN).await;
@@ -58,12 +59,11 @@ pub(super) async fn serve(listener: UnixListener, router: Router, log: EventSink
 }
 
 /// By the kernel's word.
-fn is_own_user(stream: &UnixStream) -> bool {
-    let me = rustix::process::geteuid().as_raw();
-    stream.peer_cred().is_ok_and(|peer| peer.uid() == me || peer.uid() == 0)
+fn is_own_user(stream: &LocalStream) -> bool {
+    stream.peer_user().is_ok_and(|user| user == User::current() || user.is_superuser())
 }
 
-async fn converse(stream: UnixStream, router: Router, log: &EventSink) {
+async fn converse(stream: LocalStream, router: Router, log: &EventSink) {
     let mut stream = TimeoutStream::new(stream);
     // A write waits only while the client reads nothing and the socket's buffer is full.
     stream.set_write_timeout(Some(Duration::from_millis(API_UNREAD_MS_MAX)));
@@ -100,17 +100,17 @@ mod tests {
             axum::body::Body::from_stream(blocks)
         };
         let router = Router::new().route("/", get(async || "hello")).route("/endless", get(endless));
-        tokio::spawn(serve(UnixListener::bind(&path).unwrap(), router, EventSink::in_memory()));
+        tokio::spawn(serve(LocalListener::bind(&path).unwrap(), router, EventSink::in_memory()));
         path
     }
 
-    async fn ask(path: &std::path::Path, request: &str) -> UnixStream {
-        let mut stream = UnixStream::connect(path).await.unwrap();
+    async fn ask(path: &std::path::Path, request: &str) -> LocalStream {
+        let mut stream = LocalStream::connect(path).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         stream
     }
 
-    async fn rest(mut stream: UnixStream) -> String {
+    async fn rest(mut stream: LocalStream) -> String {
         let mut reply = Vec::new();
         let _ = stream.read_to_end(&mut reply).await;
         String::from_utf8_lossy(&reply).into_owned()
@@ -124,7 +124,7 @@ mod tests {
         let path = served(&dir).await;
         let mut silent = Vec::new();
         for _ in 0..API_CONNECTIONS_MAX {
-            silent.push(UnixStream::connect(&path).await.unwrap());
+            silent.push(LocalStream::connect(&path).await.unwrap());
         }
         let reply = rest(ask(&path, HELLO).await).await;
         assert!(reply.starts_with("HTTP/1.1 503 ") && reply.contains(r#""kind":"busy""#), "{reply}");

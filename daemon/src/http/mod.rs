@@ -31,28 +31,25 @@ use chinwag_api::json::plain;
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Failure, Index, Kind, paths};
 use chinwag_base::key::printable;
+use chinwag_os::socket::LocalListener;
 pub(crate) use room::Text;
 use serde::de::DeserializeOwned;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
-use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 
 /// Binds the API's socket.
-pub(crate) fn bind(path: &Path) -> Result<UnixListener, Failure> {
+pub(crate) fn bind(path: &Path) -> Result<LocalListener, Failure> {
     let failed = |e: io::Error| {
         Failure::new(Kind::Permission, format!("cannot listen on {}", path.display())).because(e.to_string())
     };
-    let listener = UnixListener::bind(path).map_err(failed)?;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).map_err(failed)?;
-    Ok(listener)
+    LocalListener::bind(path).map_err(failed)
 }
 
 /// Serves the API until the task is aborted, on a new socket whenever the old one is deleted: the runtime directory of a session
 /// disappears when its user logs out.
-pub(crate) async fn serve(shared: Arc<engine::State>, mut listener: UnixListener) {
+pub(crate) async fn serve(shared: Arc<engine::State>, mut listener: LocalListener) {
     loop {
         tokio::select! {
             () = connections::serve(listener, router(shared.clone()), shared.events().clone()) => return,

@@ -6,8 +6,8 @@ use crate::events::LogEvent;
 use chinwag_api::Failure;
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
+use chinwag_os::socket::LocalListener;
 use std::time::Duration;
-use tokio::net::UnixListener;
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ pub(super) async fn deleted(state: &State) {
 }
 
 /// Claims the name and binds the socket again: in the same directory, or else in the user's current runtime directory.
-pub(super) async fn claim_again(state: &State) -> UnixListener {
+pub(super) async fn claim_again(state: &State) -> LocalListener {
     state.registration().release();
     loop {
         let dir = state.config().runtime_dir.as_ref().expect("a directory, because there was a socket");

@@ -12,7 +12,6 @@ use crate::net::transport::admission::Admission;
 use crate::ops::inviting::addresses_to_print;
 use crate::ops::join::{JOIN_WITHIN, ask, find_inviter, has_keys, is_foreign};
 use crate::ops::unsent::OwnWrites;
-use crate::process::service;
 use crate::store::home::Papers;
 use crate::store::state::Offer;
 use axum::extract::State;
@@ -25,6 +24,7 @@ use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Keypair, NodeId, Role};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use chinwag_os::service;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -268,7 +268,7 @@ pub(crate) async fn hand_over(State(daemon): Daemon) -> Answered<HandOver> {
 pub(crate) async fn stop(State(daemon): Daemon, body: Text) -> Answered<StopReply> {
     let StopRequest { restart } = parse(&body)?;
     let (verb, ending) = if restart { ("restart", StopMode::Restart) } else { ("stop", StopMode::Stop) };
-    if let Some(command) = service::systemctl(verb) {
+    if let Some(command) = service::control_command(verb) {
         let message = format!("{} is a systemd service, which only systemd can {verb}", daemon.name());
         return Err(Failure::new(Kind::Refused, message).hint(command).into());
     }

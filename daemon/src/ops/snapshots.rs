@@ -13,20 +13,19 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::http;
-use crate::tasks::health::free_bytes;
 use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Encoder, Verifier};
 use chinwag_api::{Failure, Kind, SnapshotTaken};
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_base::{Moment, WallTime};
 use chinwag_os::clock;
+use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -176,8 +175,8 @@ pub(crate) async fn take(shared: &State) -> Result<SnapshotTaken, Failure> {
 
 async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<SnapshotTaken, Failure> {
     let failed = |error: io::Error| refused(error.to_string());
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
-    let file = crate::store::home::open_private(unfinished).map_err(failed)?;
+    create_private_dir_all(dir).map_err(failed)?;
+    let file = chinwag_os::fs::open_private(unfinished).map_err(failed)?;
     file.set_len(0).map_err(failed)?;
     let mut lines = BufWriter::new(file);
     let (mut encoder, mut keys, mut bytes, mut after) = (Encoder::default(), 0, 0, None);
@@ -218,7 +217,7 @@ async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<Snapshot
         let at = next_time(&before, clock::wall());
         let name = time_of(at).strftime(NAME).to_string();
         fs::rename(&unfinished, dir.join(format!("{name}{SUFFIX}")))?;
-        File::open(&dir)?.sync_all()?;
+        sync_dir(&dir)?;
         for old in expendable(&list(&data)?) {
             fs::remove_file(&old.path)?;
         }

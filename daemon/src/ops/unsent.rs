@@ -8,11 +8,11 @@
 use crate::engine::Engine;
 use crate::events::Reporter;
 use crate::http;
-use crate::store::home::replace;
 use chinwag_api::{Cell, Failure, Kind, Unsent, export};
 use chinwag_base::Key;
 use chinwag_crdt::Dot;
 use chinwag_node::Node;
+use chinwag_os::fs::replace;
 use std::path::{Path, PathBuf};
 
 /// The keys that contain writes of this node, each with the dots of these writes.

@@ -12,17 +12,10 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
-/// Set for a daemon in the background, whose standard error is its log file.
-pub(crate) const DETACHED_ENV: &str = "CHINWAG_DETACHED";
 /// The variable of `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags whose values are replaced.
 const REPLACED: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
-/// Variables of the systemd unit that ran the command. With them, a daemon in the background would report its own state as
-/// that unit's.
-const UNIT_ENV: [&str; 4] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"];
-/// The first file descriptor after standard input, output and error.
-const FIRST_EXTRA_FD: i32 = 3;
 
 /// See the module's documentation.
 pub(crate) struct Launch {
@@ -70,15 +63,10 @@ impl Launch {
         command
     }
 
-    /// The command for the background. It runs in the data directory, and inherits no open file of this process: the caller's
-    /// lock would stay locked, its pipe open, and its disk busy.
+    /// The command for the background. It runs in the data directory, so it keeps no other disk busy.
     pub(crate) fn detached(&self) -> Command {
-        close_fds::set_fds_cloexec_threadsafe(FIRST_EXTRA_FD, &[]);
         let mut command = self.command();
-        command.current_dir(&self.data).env(DETACHED_ENV, "1");
-        for name in UNIT_ENV {
-            command.env_remove(name);
-        }
+        chinwag_os::process::detach(command.current_dir(&self.data));
         command
     }
 }

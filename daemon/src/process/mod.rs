@@ -5,7 +5,6 @@
 //! process id stay ([`crate::process::launch`]). Notifications for a service manager are in [`crate::process::service`].
 
 pub(crate) mod launch;
-pub(crate) mod reaper;
 pub(crate) mod reload;
 pub(crate) mod service;
 
@@ -16,10 +15,8 @@ use crate::events::LogEvent;
 use crate::events::log;
 use crate::handle::{Daemon, Handle};
 use crate::ops::join::has_overlay;
-use crate::process::launch::{self, DETACHED_ENV, Launch};
-use crate::process::reaper;
+use crate::process::launch::Launch;
 use crate::process::reload::Reload;
-use crate::process::service;
 use crate::store::home::{Home, Papers};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Entry, Runtime};
@@ -27,15 +24,16 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, NodeId, OverlayName, RootCode};
 use chinwag_os::clock;
+use chinwag_os::fs::private_options;
+use chinwag_os::service::{Notification, notify};
+use chinwag_os::signal::{Incoming, Signals};
+use chinwag_os::{process, reaper};
 use clap::{Arg, Args as _, CommandFactory, Parser};
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{IsTerminal, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 /// How long a daemon in the background may take until it answers.
@@ -96,7 +94,13 @@ pub fn main() -> ExitCode {
 /// Runs a daemon until it is asked to end, or starts one in the background: `chinwagd` and `chinwag up`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
     hide_invite(args);
-    let result = if reaper::is_needed() { reaper::run() } else { try_run(args).map(|()| ExitCode::SUCCESS) };
+    let result = if reaper::is_needed() {
+        reaper::run().map_err(|e| {
+            Failure::new(Kind::Permission, "the daemon cannot be started").because(e.to_string())
+        })
+    } else {
+        try_run(args).map(|()| ExitCode::SUCCESS)
+    };
     match result {
         Ok(code) => code,
         Err(failure) => {
@@ -112,23 +116,21 @@ fn hide_invite(args: &DaemonArgs) {
         && !args.detach
         && let Ok(launch) = Launch::of_process(args)
     {
-        let error = launch.command().exec();
+        let error = process::exec(&mut launch.command());
         let _ = writeln!(std::io::stderr(), "warning: the invite stays in the process list: {error}");
     }
 }
 
 fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     let (config, logging) = Config::from_args(args)?;
-    let is_detached = std::env::var_os(DETACHED_ENV).is_some();
+    let is_detached = process::is_detached();
     if args.detach && !is_detached {
         return detach(args, &config);
     }
     let launch = Launch::of_process(args)?;
     let log_file = is_detached.then(|| log_file(&config.data));
     if is_detached {
-        // A session of its own, so that it does not end with the terminal. This fails only for the leader of a process
-        // group, which has no terminal.
-        let _ = rustix::process::setsid();
+        process::leave_terminal();
     }
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(|e| {
@@ -145,7 +147,7 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
 
 /// Replaces this process's program by itself, or by its new version. It returns only if that fails.
 fn start_again(launch: &Launch) -> Failure {
-    let error = launch.command().exec();
+    let error = process::exec(&mut launch.command());
     Failure::new(Kind::Permission, "the daemon has stopped and cannot start again").because(error.to_string())
 }
 
@@ -158,15 +160,15 @@ async fn serve(
     let log = log::install(&logging, log_file)?;
     let mut stop = stop_signals(args.stop_on_stdin_close)?;
     // On a terminal, HUP says that the terminal is closed.
-    let mut hangup = listen_for(SignalKind::hangup())?;
+    let mut hangup = listen_for(&[Incoming::Hangup])?;
     let is_on_terminal = std::io::stdin().is_terminal();
     let mut reload = Reload::new(args.clone(), config.clone(), logging);
-    service::starting(&beginning(&config));
+    notify(Notification::Starting(&beginning(&config)));
     let daemon = tokio::select! {
         daemon = Daemon::start(config) => daemon?,
         // Waiting for an invite can take for ever.
         _ = stop.recv() => return Ok(StopMode::Stop),
-        Some(()) = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
+        () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
     if let Some(name) = &args.name {
         daemon.remember_name(name);
@@ -178,7 +180,7 @@ async fn serve(
             daemon.leave_on_terminate().await;
             Ok(StopMode::Stop)
         }
-        () = attend(&daemon) => Ok(StopMode::Stop),
+        () = service::report_status(&daemon) => Ok(StopMode::Stop),
         () = hang_ups(&mut hangup, &mut reload, &log, &daemon, is_on_terminal) => Ok(StopMode::Stop),
     };
     if let Err(failure) = &stopped {
@@ -188,8 +190,8 @@ async fn serve(
     let ending = stopped.as_ref().copied().unwrap_or_default();
     match ending {
         // A manager that heard of a stop would end the process that starts again.
-        StopMode::Restart => service::reloading(),
-        StopMode::Stop | StopMode::Leave => service::stopping(),
+        StopMode::Restart => notify(Notification::Reloading),
+        StopMode::Stop | StopMode::Leave => notify(Notification::Stopping("leaving the overlay")),
     }
     tokio::select! {
         ended = daemon.end(ending) => ended.and(stopped),
@@ -209,28 +211,22 @@ fn beginning(config: &Config) -> String {
     }
 }
 
-/// Keeps the service manager informed, for as long as it is polled.
-async fn attend(daemon: &Handle) {
-    if daemon.opened().await.is_err() {
-        // It stops already, and says why elsewhere.
-        return std::future::pending().await;
-    }
-    service::ready();
-    service::attend(daemon).await;
-}
-
 /// Reads the configuration again at each HUP; on a terminal it returns at the first.
 async fn hang_ups(
-    hangup: &mut Signal,
+    hangup: &mut Signals,
     reload: &mut Reload,
     log: &log::Guard,
     daemon: &Handle,
     is_on_terminal: bool,
 ) {
-    while hangup.recv().await.is_some() && !is_on_terminal {
-        service::reloading();
+    loop {
+        hangup.recv().await;
+        if is_on_terminal {
+            return;
+        }
+        notify(Notification::Reloading);
         reload.again(log, daemon).await;
-        service::ready();
+        notify(Notification::Ready);
     }
 }
 
@@ -252,15 +248,14 @@ async fn announce(daemon: &Handle) {
 /// A message for each reason to stop.
 fn stop_signals(stdin_too: bool) -> Result<mpsc::Receiver<()>, Failure> {
     let (tell, stop) = mpsc::channel(2);
-    for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
-        let mut signal = listen_for(kind)?;
-        let tell = tell.clone();
-        tokio::spawn(async move {
-            while signal.recv().await.is_some() {
-                let _ = tell.try_send(());
-            }
-        });
-    }
+    let mut signals = listen_for(&[Incoming::Terminate, Incoming::Interrupt])?;
+    let on_signal = tell.clone();
+    tokio::spawn(async move {
+        loop {
+            signals.recv().await;
+            let _ = on_signal.try_send(());
+        }
+    });
     if stdin_too {
         // A thread, because a read of standard input cannot be cancelled.
         std::thread::spawn(move || {
@@ -271,8 +266,9 @@ fn stop_signals(stdin_too: bool) -> Result<mpsc::Receiver<()>, Failure> {
     Ok(stop)
 }
 
-fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
-    signal(kind).map_err(|e| Failure::new(Kind::Internal, "cannot listen for signals").because(e.to_string()))
+fn listen_for(signals: &[Incoming]) -> Result<Signals, Failure> {
+    Signals::listen(signals)
+        .map_err(|e| Failure::new(Kind::Internal, "cannot listen for signals").because(e.to_string()))
 }
 
 /// The log of a daemon in the background.
@@ -289,11 +285,10 @@ fn detach(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
     }
     let failed = |what: &str, e: std::io::Error| Failure::new(Kind::Permission, what).because(e.to_string());
     let path = log_file(&config.data);
-    let mut log = OpenOptions::new()
+    let mut log = private_options()
         .read(true)
         .append(true)
         .create(true)
-        .mode(0o600)
         .open(&path)
         .map_err(|e| failed("cannot write the log", e))?;
     let start = log.seek(SeekFrom::End(0)).unwrap_or(0);

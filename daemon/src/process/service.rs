@@ -1,109 +1,62 @@
-//! Notifications for a service manager: ready, status, reloading, stopping, and the watchdog's keep-alive.
+//! The status line and the watchdog keep-alive for a service manager.
 //!
-//! The protocol is sd_notify(3): a datagram of `NAME=value` lines to the socket that `NOTIFY_SOCKET` names. Without that
-//! variable nothing is sent. The keep-alive is an answer of the task that owns the node, not a timer's tick, so that a
-//! daemon whose node hangs is restarted even if the rest of the process works.
+//! A keep-alive needs a reply from the driver task. So the manager restarts a daemon whose driver hangs, even if the rest
+//! of the process works.
 
 use crate::handle::Handle;
 use chinwag_api::Counts;
-use sd_notify::NotifyState;
+use chinwag_os::service::{self, Notification};
+use std::future::pending;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The socket of the service manager.
-const NOTIFY_SOCKET_ENV: &str = "NOTIFY_SOCKET";
-/// The main process of a systemd unit; a process that it starts inherits the variable, with another id than its own.
-const MAIN_PID_ENV: &str = "SYSTEMD_EXEC_PID";
-/// The packaged unit.
-const UNIT: &str = "chinwagd";
-/// How often the status is read, and the longest interval between two keep-alives.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// Keep-alives within a watchdog's limit: one may be late, and the next is still in time.
-const SIGNS_PER_LIMIT: u32 = 3;
-/// The shortest interval between two keep-alives, whatever the unit's limit is.
-const LOOK_EVERY_MIN: Duration = Duration::from_millis(20);
-/// How soon a daemon that was too busy to answer is asked again.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The interval of status updates, and the longest interval of keep-alives.
+const INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// The shortest interval of keep-alives, whatever the watchdog's timeout is.
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// Keep-alives per watchdog timeout: if one is late, the next is still in time.
+const KEEP_ALIVES_PER_TIMEOUT: u32 = 3;
+/// The delay before a status query that timed out is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The command that stops or restarts this process, if it is the main process of a systemd unit. systemd would take an
-/// end that it did not order for a failure, or start the daemon again.
-pub(crate) fn systemctl(verb: &str) -> Option<String> {
-    let main = std::env::var(MAIN_PID_ENV).ok()?;
-    let cgroup = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    (main.parse() == Ok(std::process::id())).then(|| systemctl_for(verb, &cgroup))
-}
-
-/// `cgroup` is the text of `/proc/PID/cgroup`, whose last folder is the unit.
-fn systemctl_for(verb: &str, cgroup: &str) -> String {
-    let path = cgroup.lines().find(|line| line.contains(".service")).unwrap_or_default();
-    let unit = path.rsplit('/').find_map(|folder| folder.strip_suffix(".service")).unwrap_or(UNIT);
-    match path.contains("/user@") {
-        true => format!("systemctl --user {verb} {unit}"),
-        false => format!("sudo systemctl {verb} {unit}"),
+/// Reports readiness once the store is open, then sends the status as a keep-alive. Never returns.
+pub(super) async fn report_status(daemon: &Handle) {
+    // If the store fails to open, the daemon stops and `Handle::stopped` returns the error.
+    if !service::is_managed() || daemon.opened().await.is_err() {
+        return pending().await;
     }
-}
-
-/// The daemon is about to start. `what` it does first may take long.
-pub(crate) fn starting(what: &str) {
-    tell(&[NotifyState::Status(what)]);
-}
-
-/// Clients are answered and members are let in.
-pub(crate) fn ready() {
-    tell(&[NotifyState::Ready]);
-}
-
-/// The configuration is read again, or the process starts anew. [`ready`] ends this state.
-pub(crate) fn reloading() {
-    // With the time, the manager can tell two reloads apart. It is left out where there is no monotonic clock.
-    match NotifyState::monotonic_usec_now() {
-        Ok(now) => tell(&[NotifyState::Reloading, now]),
-        Err(_) => tell(&[NotifyState::Reloading]),
-    }
-}
-
-/// The daemon leaves.
-pub(crate) fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("leaving the overlay")]);
-}
-
-/// Sends the status with a keep-alive, for as long as it is polled. Without a watchdog, the manager ignores the latter.
-pub(crate) async fn attend(daemon: &Handle) {
-    if std::env::var_os(NOTIFY_SOCKET_ENV).is_none() {
-        return std::future::pending().await;
-    }
-    let how_it_is = async || {
-        // The answer comes from the driver's task.
+    service::notify(Notification::Ready);
+    let query = async || {
         let counts = daemon.members().await.ok()?;
-        let overlay = daemon.overlay().await.ok()?.map(|papers| papers.name.to_string());
-        Some(status(overlay.as_deref(), &counts, &daemon.problems().await))
+        let overlay = daemon.overlay().await.ok()?.map(|credentials| credentials.name.to_string());
+        Some(status_line(overlay.as_deref(), &counts, &daemon.problems().await))
     };
-    let every = between_signs(sd_notify::watchdog_enabled());
-    observe(every, how_it_is, |status| tell(&[NotifyState::Watchdog, NotifyState::Status(status)])).await;
+    let interval = keep_alive_interval(service::watchdog_timeout());
+    keep_alive(interval, query, |status| service::notify(Notification::Alive(status))).await;
 }
 
-/// Reads the daemon's status for ever. Only an answer in time is a sign of life.
-async fn observe(
-    every: Duration,
-    mut how_it_is: impl AsyncFnMut() -> Option<String>,
-    mut sign: impl FnMut(&str),
+/// Queries the status in a loop, and sends each one that arrives within `interval`.
+async fn keep_alive(
+    interval: Duration,
+    mut query: impl AsyncFnMut() -> Option<String>,
+    mut send: impl FnMut(&str),
 ) {
     loop {
-        match timeout(every, how_it_is()).await {
+        match timeout(interval, query()).await {
             Ok(Some(status)) => {
-                sign(&status);
-                sleep(every).await;
+                send(&status);
+                sleep(interval).await;
             }
-            _ => sleep(AGAIN_AFTER.min(every)).await,
+            _ => sleep(RETRY_DELAY.min(interval)).await,
         }
     }
 }
 
-fn between_signs(watchdog: Option<Duration>) -> Duration {
-    watchdog.map_or(LOOK_EVERY, |limit| (limit / SIGNS_PER_LIMIT).clamp(LOOK_EVERY_MIN, LOOK_EVERY))
+fn keep_alive_interval(watchdog: Option<Duration>) -> Duration {
+    watchdog.map_or(INTERVAL_MAX, |limit| (limit / KEEP_ALIVES_PER_TIMEOUT).clamp(INTERVAL_MIN, INTERVAL_MAX))
 }
 
-fn status(overlay: Option<&str>, counts: &Counts, problems: &[String]) -> String {
+fn status_line(overlay: Option<&str>, counts: &Counts, problems: &[String]) -> String {
     if !problems.is_empty() {
         return format!("not healthy: {}", problems.join("; "));
     }
@@ -116,71 +69,56 @@ fn status(overlay: Option<&str>, counts: &Counts, problems: &[String]) -> String
     }
 }
 
-fn tell(what: &[NotifyState<'_>]) {
-    // No manager, or one that has gone, is no error.
-    let _ = sd_notify::notify(what);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn systemctl_names_the_unit_and_its_manager() {
-        let command = |cgroup: &str| systemctl_for("restart", cgroup);
-        assert_eq!(command("0::/system.slice/chinwagd.service\n"), "sudo systemctl restart chinwagd");
-        let template = "1:name=systemd:/system.slice/system-chinwagd.slice/chinwagd@home.service\n";
-        assert_eq!(command(template), "sudo systemctl restart chinwagd@home");
-        let user = "0::/user.slice/user-1000.slice/user@1000.service/app.slice/wag.service\n";
-        assert_eq!(command(user), "systemctl --user restart wag");
-        assert_eq!(command(""), "sudo systemctl restart chinwagd");
-        assert_eq!(systemctl("stop"), None, "no unit runs this test");
+    fn the_keep_alive_interval_is_a_bounded_fraction_of_the_watchdog_timeout() {
+        assert_eq!(keep_alive_interval(None), INTERVAL_MAX);
+        assert_eq!(keep_alive_interval(Some(Duration::from_secs(3))), Duration::from_secs(1));
+        assert_eq!(keep_alive_interval(Some(Duration::from_secs(600))), INTERVAL_MAX);
+        assert_eq!(keep_alive_interval(Some(Duration::ZERO)), INTERVAL_MIN);
     }
 
-    #[test]
-    fn signs_of_life_come_several_times_within_the_limit() {
-        assert_eq!(between_signs(None), LOOK_EVERY);
-        assert_eq!(between_signs(Some(Duration::from_secs(3))), Duration::from_secs(1));
-        assert_eq!(between_signs(Some(Duration::from_secs(600))), LOOK_EVERY);
-        assert_eq!(between_signs(Some(Duration::ZERO)), LOOK_EVERY_MIN);
-    }
-
-    /// The signs within ten seconds of a daemon that answers so.
-    async fn signs(how_it_is: impl AsyncFnMut() -> Option<String>) -> Vec<String> {
-        let mut signs = Vec::new();
-        let observed = observe(Duration::from_secs(1), how_it_is, |sign| signs.push(sign.to_owned()));
-        assert!(timeout(Duration::from_millis(9_500), observed).await.is_err(), "it goes on for ever");
-        signs
+    /// The keep-alives of the first ten seconds.
+    async fn keep_alives(query: impl AsyncFnMut() -> Option<String>) -> Vec<String> {
+        let mut sent = Vec::new();
+        let task = keep_alive(Duration::from_secs(1), query, |status| sent.push(status.to_owned()));
+        assert!(timeout(Duration::from_millis(9_500), task).await.is_err(), "the loop never ends");
+        sent
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_daemon_that_does_not_answer_gives_no_sign_of_life() {
-        assert_eq!(signs(async || std::future::pending().await).await, [""; 0], "its node hangs");
-        assert_eq!(signs(async || None).await, [""; 0], "its node is gone");
+    async fn an_unresponsive_daemon_sends_no_keep_alive() {
+        assert_eq!(keep_alives(async || pending().await).await, [""; 0], "the driver hangs");
+        assert_eq!(keep_alives(async || None).await, [""; 0], "the driver has stopped");
         let late = async || {
             sleep(Duration::from_secs(2)).await;
             Some(String::from("late"))
         };
-        assert_eq!(signs(late).await, [""; 0]);
+        assert_eq!(keep_alives(late).await, [""; 0]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_daemon_that_answers_gives_signs_of_life_with_its_present_status() {
-        let mut asked = 0;
-        let answers = async || {
-            asked += 1;
-            Some(if asked < 4 { "early" } else { "late" }.to_owned())
+    async fn each_keep_alive_carries_the_current_status() {
+        let mut queries = 0;
+        let query = async || {
+            queries += 1;
+            Some(if queries < 4 { "early" } else { "late" }.to_owned())
         };
-        let signs = signs(answers).await;
-        assert_eq!(signs, [["early"; 3].as_slice(), &["late"; 7]].concat());
+        assert_eq!(keep_alives(query).await, [["early"; 3].as_slice(), &["late"; 7]].concat());
     }
 
     #[test]
-    fn the_status_counts_members() {
+    fn the_status_line_shows_member_counts_or_problems() {
         let counts = Counts { alive: 3, suspect: 1, down: 2, stopped: 9 };
-        assert_eq!(status(Some("home"), &counts, &[]), "overlay home: 3 alive, 1 suspect, 2 down, 9 stopped");
-        assert!(status(None, &counts, &[]).contains("chinwag init"));
+        assert_eq!(
+            status_line(Some("home"), &counts, &[]),
+            "overlay home: 3 alive, 1 suspect, 2 down, 9 stopped"
+        );
+        assert!(status_line(None, &counts, &[]).contains("chinwag init"));
         let problems = ["the disk is full".to_owned()];
-        assert_eq!(status(Some("home"), &counts, &problems), "not healthy: the disk is full");
+        assert_eq!(status_line(Some("home"), &counts, &problems), "not healthy: the disk is full");
     }
 }

@@ -3,11 +3,11 @@
 //! Nothing is deleted because of the wall clock, only because of these ages. The file is written regularly and at an orderly
 //! end. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
 
-use crate::store::home::{open_private, replace};
 use crate::store::state::replaced::FileAges;
 use crate::store::state::rows::{Row as _, to_row};
 use chinwag_base::Moment;
 use chinwag_node::Ages;
+use chinwag_os::fs::{open_private, replace};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinHandle;

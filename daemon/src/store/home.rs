@@ -32,11 +32,11 @@ use crate::store::state::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::codec;
 use chinwag_base::{Grant, Keypair, Name, NodeId, OverlayId, OverlayName, Role, RootCode};
+use chinwag_os::fs::{Access, create_private_dir, create_private_dir_all, open_private, replace, sync_dir};
 use chinwag_os::lock;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -162,14 +162,14 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
     if let Some(dir) = var("CHINWAG_DATA") {
         return Ok(dir);
     }
-    var("XDG_DATA_HOME")
-        .or_else(|| var("HOME").map(|home| home.join(".local/share")))
-        .map(|dir| dir.join("chinwag"))
-        .ok_or_else(|| {
-            Failure::new(Kind::BadRequest, "no data directory is set")
-                .because("neither CHINWAG_DATA nor XDG_DATA_HOME nor HOME is set")
-                .hint("--data DIR")
-        })
+    chinwag_os::dirs::data().ok_or_else(|| {
+        Failure::new(Kind::BadRequest, "no data directory is set")
+            .because(format!(
+                "neither CHINWAG_DATA nor {} is set",
+                chinwag_os::dirs::DATA_VARIABLES.join(" nor ")
+            ))
+            .hint("--data DIR")
+    })
 }
 
 /// Checks that the path of a directory is UTF-8, also with the working directory and links resolved. The API and `--json`
@@ -221,8 +221,7 @@ pub fn remove_root(dir: &Path) -> Result<(), Failure> {
 
 /// The default node name: the first label of the host name.
 pub fn default_name() -> Name {
-    let host = rustix::system::uname();
-    let host = host.nodename().to_string_lossy().into_owned();
+    let host = chinwag_os::host_name();
     let word: String = host
         .split('.')
         .next()
@@ -248,7 +247,7 @@ impl Home {
                 .hint("use another directory: --data DIR")
         };
         check_utf8(dir)?;
-        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|e| failed("create", e))?;
+        create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = dir.canonicalize().map_err(|e| failed("open", e))?;
         let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;
         match try_lock_patiently(&lock) {
@@ -306,7 +305,7 @@ impl Home {
     /// Whether the directory was deleted under the running daemon.
     pub(crate) fn is_deleted(&self) -> bool {
         let lock = lock(&self.lock);
-        lock.as_ref().and_then(|lock| lock.metadata().ok()).is_some_and(|meta| meta.nlink() == 0)
+        lock.as_ref().is_some_and(chinwag_os::fs::is_deleted)
     }
 
     /// The directory.
@@ -379,13 +378,13 @@ impl Home {
 
     fn remove(&self, file: &str) -> Result<(), Failure> {
         let path = self.dir.join(file);
-        fs::remove_file(&path).and_then(|()| File::open(&self.dir)?.sync_all()).map_err(|e| {
+        fs::remove_file(&path).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot remove {}", path.display())).because(e.to_string())
         })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
-        fs::rename(from, to).and_then(|()| File::open(&self.dir)?.sync_all()).map_err(|e| {
+        fs::rename(from, to).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot rename {} to {}", from.display(), to.display()))
                 .because(e.to_string())
         })
@@ -429,7 +428,7 @@ impl Home {
         while archive.exists() {
             archive.push("again");
         }
-        DirBuilder::new().mode(0o700).create(&archive).map_err(|e| {
+        create_private_dir(&archive).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
         })?;
         let files = fs::read_dir(&self.dir).map_err(|e| {
@@ -634,14 +633,15 @@ impl Home {
     fn read_key(&self, file: &str) -> Result<Option<Keypair>, Failure> {
         let path = self.dir.join(file);
         let Some(text) = read_small(&path)? else { return Ok(None) };
-        let mode = fs::metadata(&path).map(|m| m.mode() & 0o777).unwrap_or(0o600);
-        if mode & 0o077 != 0 {
+        if let Some(access) =
+            path.metadata().ok().map(|meta| Access::of(&meta)).filter(|access| !access.is_private())
+        {
             return Err(Failure::new(
                 Kind::Permission,
-                format!("{} can be read by others (mode {mode:03o})", path.display()),
+                format!("{} can be read by others ({access})", path.display()),
             )
             .because("a user who can read this key can impersonate this node")
-            .hint(format!("chmod 600 {}", path.display())));
+            .hint(access.restrict_command(&path)));
         }
         let secret =
             unhex(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
@@ -658,25 +658,10 @@ impl Home {
 
     fn write(&self, file: &str, bytes: &[u8]) -> Result<(), Failure> {
         let path = self.dir.join(file);
-        replace(&path, bytes).and_then(|()| File::open(&self.dir)?.sync_all()).map_err(|e| {
+        replace(&path, bytes).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
         })
     }
-}
-
-/// Opens a file to read and write, or creates it. Only the daemon's own user may read a new one.
-pub(crate) fn open_private(path: &Path) -> std::io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)
-}
-
-/// Writes a file as [`open_private`] creates it. Readers, and the next start after a crash, find the old bytes or the new ones.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)
 }
 
 /// Takes the lock; waits up to [`ENDING_MAX`] for a process that is ending.

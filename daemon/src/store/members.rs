@@ -4,11 +4,11 @@
 //! loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay id and [`StoredMembers`]. Each snapshot
 //! replaces the whole file atomically.
 
-use crate::store::home::replace;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{OverlayId, codec};
 use chinwag_membership::StoredMembers;
+use chinwag_os::fs::{replace, sync_dir};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembe
 pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
     let body = codec::encode(&(overlay, members));
     replace(path, &[HEADER, &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {

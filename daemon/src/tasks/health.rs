@@ -9,7 +9,6 @@ use chinwag_api::event::Level;
 use chinwag_api::human;
 use chinwag_base::limits::{DISK_LOOK_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -67,7 +66,8 @@ async fn check_free_space(state: &State) {
     let (problems, dir) = (state.reported(), state.home().dir().to_owned());
     problems.disk_probe().begin(DISK_LOOK_STUCK_MS);
     // No timeout: on a hung disk each further call would block one more thread.
-    let free = tokio::task::spawn_blocking(move || free_bytes(&dir)).await.ok().flatten();
+    let free =
+        tokio::task::spawn_blocking(move || chinwag_os::fs::free_bytes(&dir).ok()).await.ok().flatten();
     problems.disk_probe().end();
     problems.set(ProblemKind::Space, free.and_then(disk_full));
 }
@@ -86,11 +86,6 @@ fn check_sockets(state: &State, unbound_since: &mut Option<Instant>) {
         Problem::new(ProblemKind::Listen, message, hint)
     });
     state.reported().set(ProblemKind::Listen, problem);
-}
-
-pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
-    let stat = rustix::fs::statvfs(dir).ok()?;
-    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 fn disk_full(free_bytes: u64) -> Option<Problem> {

@@ -8,12 +8,11 @@
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::events::bus::{EncodedEvent, Missed, Subscription};
-use crate::process::launch::DETACHED_ENV;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
-use rustix::process::{Pid, Signal, kill_process_group};
+use chinwag_os::process::{self, DETACHED_ENV};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -90,23 +89,22 @@ async fn work(command: String, name: String, mut waiting: mpsc::Receiver<Encoded
 /// Runs the command for one event.
 async fn once(command: &str, name: &str, event: &NodeEvent, within: Duration) -> Result<(), String> {
     let about = event.fields.get("name").and_then(|name| name.as_str()).unwrap_or_default();
-    let mut shell = Command::new("/bin/sh");
+    let mut shell = process::shell(command);
+    process::new_group(&mut shell);
     for name in NOT_INHERITED {
         shell.env_remove(name);
     }
-    let mut child = shell
-        .args(["-c", command])
+    let mut child = Command::from(shell)
         .env("CHINWAG_EVENT", &event.event)
         .env("CHINWAG_MEMBER", about)
         .env("CHINWAG_NAME", name)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
-        .process_group(0)
         .kill_on_drop(true)
         .spawn()
         .map_err(|e| format!("it cannot be started: {e}"))?;
-    let group = Group(child.id().and_then(|id| Pid::from_raw(id as i32)));
+    let group = Group(child.id());
     match timeout(within, converse(&mut child, &(to_json(event) + "\n"))).await {
         Ok(ended) => {
             group.let_be();
@@ -121,7 +119,7 @@ async fn once(command: &str, name: &str, event: &NodeEvent, within: Duration) ->
 }
 
 /// The process group of the command, which is killed when its time is over and when the daemon stops.
-struct Group(Option<Pid>);
+struct Group(Option<u32>);
 
 impl Group {
     /// The command has ended by itself; processes that it left running go on.
@@ -133,7 +131,7 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            let _ = kill_process_group(group, Signal::KILL);
+            process::kill_group(group);
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::{End, input, text};
 use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind};
 use chinwag_base::key::printable;
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -78,10 +77,10 @@ impl AddArgs {
 /// A reader of the file, and its length if it has one.
 async fn open(path: &Path) -> Result<(Box<dyn AsyncRead + Unpin>, Option<u64>), Failure> {
     if path == Path::new("-") {
-        let input = std::io::stdin().as_fd().try_clone_to_owned().map_err(|e| {
+        let input = chinwag_os::stdio::stdin_file().map_err(|e| {
             Failure::new(Kind::BadRequest, "standard input cannot be read").because(e.to_string())
         })?;
-        return Ok((Box::new(tokio::fs::File::from_std(input.into())), None));
+        return Ok((Box::new(tokio::fs::File::from_std(input)), None));
     }
     let failed = |why: String| {
         let shown = path.to_string_lossy();

@@ -105,7 +105,7 @@ impl CatArgs {
         };
         let got = tokio::select! {
             got = self.fetch(client, &mut file, show) => got?,
-            _ = tokio::signal::ctrl_c() => return Ok(None),
+            () = chinwag_os::signal::ctrl_c() => return Ok(None),
         };
         destination.finish().map_err(failed)?;
         Ok(Some(got))

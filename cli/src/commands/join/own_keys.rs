@@ -11,10 +11,10 @@ use crate::{End, text};
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Failure, Kind, Status};
 use chinwag_base::OverlayName;
+use chinwag_os::fs::private_options;
 use serde::Serialize;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The daemon's own keys, saved.
@@ -175,7 +175,7 @@ fn names(cells: &[Cell]) -> Vec<String> {
 fn write(file: &Path, cells: &[Cell]) -> Result<(), Failure> {
     let write = || -> std::io::Result<()> {
         let beside = file.with_extension("new");
-        let mut new = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+        let mut new = private_options().write(true).create(true).truncate(true).open(&beside)?;
         new.write_all(encode(cells).as_bytes())?;
         new.sync_all()?;
         fs::rename(&beside, file)

@@ -2,11 +2,11 @@
 
 use super::POLL;
 use super::ground::Ground;
-use crate::{process, text};
+use crate::text;
 use chinwag_api::runtime::{Entry, RUNTIME_DIR_ENV, Runtime};
 use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::NodeId;
-use rustix::process::Signal;
+use chinwag_os::process::{self, Signal};
 use std::collections::VecDeque;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -71,7 +71,8 @@ impl Child {
             command.env("CHINWAG_JOIN", invite);
         }
         // In a group of its own, so that Ctrl-C reaches the lab alone, which then ends them in order.
-        command.process_group(0).kill_on_drop(true);
+        process::new_group(command.as_std_mut());
+        command.kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(failed)?;
         if let Some(stderr) = process.stderr.take() {
@@ -227,25 +228,25 @@ impl Child {
     /// Stops the process where it is, as a laptop that sleeps.
     pub(super) fn pause(&mut self) {
         self.is_paused = true;
-        self.signal(Signal::STOP);
+        self.signal(Signal::Pause);
     }
 
     pub(super) fn resume(&mut self) {
         self.is_paused = false;
-        self.signal(Signal::CONT);
+        self.signal(Signal::Resume);
     }
 
     /// Sends a signal, unless it has ended: its process id may be another process's then.
     pub(super) fn signal(&self, signal: Signal) {
         if self.is_running() {
-            process::signal(self.pid, signal);
+            process::send(self.pid, signal);
         }
     }
 
     /// Asks it to stop. A paused daemon is resumed, by whatever it was paused.
     pub(super) fn ask_to_end(&self) {
-        self.signal(Signal::TERM);
-        self.signal(Signal::CONT);
+        self.signal(Signal::Terminate);
+        self.signal(Signal::Resume);
     }
 
     /// Waits until it has ended, and kills it when it takes too long. Returns whether it ended by itself.
@@ -268,7 +269,7 @@ impl Child {
     /// `kill -9`.
     pub(super) async fn kill(&mut self) {
         if self.is_running() {
-            self.signal(Signal::KILL);
+            self.signal(Signal::Kill);
             self.ended = self.process.wait().await.ok();
         }
     }

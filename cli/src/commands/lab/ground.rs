@@ -3,9 +3,9 @@
 use crate::daemon;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
-use std::fs::{self, DirBuilder};
+use chinwag_os::fs::{create_private_dir, create_private_dir_all};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Temporary directories tried; a name is taken only by a lab of the same process id that was killed.
@@ -24,11 +24,7 @@ impl Ground {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
                 crate::daemon::check_utf8(dir)?;
-                DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(dir)
-                    .map_err(|e| failed("make", dir, &e))?;
+                create_private_dir_all(dir).map_err(|e| failed("make", dir, &e))?;
                 (dir.canonicalize().map_err(|e| failed("open", dir, &e))?, false)
             }
             None => (temporary()?, true),
@@ -66,7 +62,7 @@ impl Ground {
         let data = self.data(name);
         let path = data.join("config.toml");
         let write = || -> io::Result<()> {
-            DirBuilder::new().recursive(true).mode(0o700).create(&data)?;
+            create_private_dir_all(&data)?;
             match path.exists() {
                 true => Ok(()),
                 false => fs::write(&path, format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n")),
@@ -99,7 +95,7 @@ fn temporary() -> Result<PathBuf, Failure> {
     for number in 0..TRIES_MAX {
         let dir = base.join(format!("chinwag-lab-{pid}-{number}"));
         // Not recursive, so that a directory of another user is an error.
-        match DirBuilder::new().mode(0o700).create(&dir) {
+        match create_private_dir(&dir) {
             Ok(()) => return dir.canonicalize().map_err(|e| failed("open", &dir, &e)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(failed("make", &dir, &error)),

@@ -12,8 +12,8 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use chinwag_api::{Client, Failure, Kind, Schema, WriteOp, WriteRequest, json};
 use chinwag_base::NodeId;
+use chinwag_os::process::Signal;
 use futures::future::try_join_all;
-use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -170,7 +170,7 @@ async fn act(State(remote): State<Remote>, Path((action, name)): Path<(String, S
             remote.sever(Some(name)).await?;
         }
         "kill" => {
-            remote.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::KILL))).await??;
+            remote.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
             remote.until(&name, |child| !child.is_running()).await?;
         }
         "start" => remote.with(move |lab| lab.start_again(&member)).await??,

@@ -6,9 +6,9 @@
 use super::ring::{MINUTES, Ring};
 use chinwag_base::NodeId;
 use chinwag_base::limits::HISTORY_ROWS_MAX;
+use chinwag_os::fs::{private_options, write_all_at};
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufReader, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 /// The format's name and version.
@@ -69,12 +69,12 @@ impl Page {
         let Some(head) = &self.head else {
             let file = OpenOptions::new().write(true).open(path)?;
             return columns.try_for_each(|(place, column)| {
-                file.write_all_at(&column, (HEAD_BYTES + place * COLUMN_BYTES) as u64)
+                write_all_at(&file, &column, (HEAD_BYTES + place * COLUMN_BYTES) as u64)
             });
         };
         let new = path.with_extension("new");
         let write = || {
-            let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+            let file = private_options().write(true).create(true).truncate(true).open(&new)?;
             let mut file = BufWriter::new(file);
             file.write_all(head)?;
             for (_, column) in columns {

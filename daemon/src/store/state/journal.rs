@@ -22,16 +22,15 @@
 use super::database::{META, is_for_want_of_room, table};
 use super::rows::{Row as _, to_row};
 use super::state::{self, BadLogRow, Log};
-use crate::store::home::open_private;
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
+use chinwag_os::fs::{FileId, open_private, sync_dir, write_all_at};
 use redb::backends::FileBackend;
 use redb::{ReadTransaction, StorageBackend, WriteTransaction};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 /// Names of the id in [`META`]. It is stored twice, because one flipped bit would hide all blocks.
@@ -63,8 +62,8 @@ pub(super) struct Journal {
     /// Length of the file.
     capacity: usize,
     path: PathBuf,
-    /// Inode and length of the file, as it was opened.
-    identity: (u64, u64),
+    /// Id and length of the file, as it was opened.
+    identity: (FileId, u64),
     /// `None` if the disk had no room for it.
     end_mark: Option<File>,
     content: Content,
@@ -111,7 +110,7 @@ impl Journal {
             }
         }
         file.sync_data()?;
-        File::open(path.with_file_name("."))?.sync_all()?;
+        sync_dir(&path.with_file_name("."))?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
         let (identity, end_mark) = (identity(&path)?, open_private(&end_mark_path(store)).ok());
         Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
@@ -150,7 +149,7 @@ impl Journal {
         if let (Some(file), Ok(earlier)) = (&self.end_mark, held.len().try_into()) {
             let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
             // The rows are durable without it.
-            let _ = file.write_all_at(&mark.to_block(), 0);
+            let _ = write_all_at(file, &mark.to_block(), 0);
         }
         Ok(true)
     }
@@ -183,8 +182,8 @@ impl Journal {
     }
 }
 
-fn identity(path: &Path) -> io::Result<(u64, u64)> {
-    std::fs::metadata(path).map(|meta| (meta.ino(), meta.len()))
+fn identity(path: &Path) -> io::Result<(FileId, u64)> {
+    std::fs::metadata(path).map(|meta| (FileId::of(&meta), meta.len()))
 }
 
 /// The copies of the journal's id in a database; none in a new one.

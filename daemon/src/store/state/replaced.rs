@@ -5,11 +5,11 @@
 //! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
 
 use crate::http::{cell_of, content};
-use crate::store::home::open_private;
 use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_crdt::Replaced;
+use chinwag_os::fs::open_private;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

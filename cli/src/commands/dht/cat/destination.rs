@@ -3,9 +3,9 @@
 //! The bytes go to a temporary file first. A new file is made by renaming that. An existing one is overwritten in place, because a
 //! rename would lose its mode, its owner and the links to it. A device or a pipe gets the bytes directly.
 
+use chinwag_os::fs::private_options;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Seek as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// A file that is being received. Dropping it before [`Destination::finish`] leaves the path as it was.
@@ -30,19 +30,19 @@ impl Destination {
     /// If `path` can't be written.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let name = format!(".chinwag-{:08x}.part", rand::random::<u32>());
-        let create = |part: &Path, mode| {
-            OpenOptions::new().read(true).write(true).create_new(true).mode(mode).open(part)
+        let create = |part: &Path, mut options: OpenOptions| {
+            options.read(true).write(true).create_new(true).open(part)
         };
         let (file, ending) = match OpenOptions::new().write(true).open(path) {
             Ok(file) if !file.metadata()?.is_file() => (file, Ending::Direct),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Err(_) if !path.is_symlink() => {
                 let part = path.with_file_name(name);
-                (create(&part, 0o666)?, Ending::Rename(part))
+                (create(&part, OpenOptions::new())?, Ending::Rename(part))
             }
             _ => {
                 let unnamed = |part: PathBuf| {
-                    create(&part, 0o600).and_then(|file| fs::remove_file(part).map(|()| file))
+                    create(&part, private_options()).and_then(|file| fs::remove_file(part).map(|()| file))
                 };
                 // A file may be writable although its directory isn't.
                 let file = unnamed(path.with_file_name(&name))

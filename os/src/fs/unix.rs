@@ -1,0 +1,83 @@
+use crate::User;
+use rustix::fs::{Mode, OFlags};
+use std::fmt;
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+const PRIVATE_FILE: u32 = 0o600;
+const PRIVATE_DIR: u32 = 0o700;
+
+pub(super) fn private_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(PRIVATE_FILE);
+    options
+}
+
+pub(super) fn private_dir_builder() -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    builder.mode(PRIVATE_DIR);
+    builder
+}
+
+pub(super) fn open_untrusted(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+pub(super) fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    file.write_all_at(bytes, offset)
+}
+
+pub(super) fn is_deleted(file: &File) -> bool {
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+}
+
+pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
+    let stat = rustix::fs::statvfs(dir)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+pub(super) fn file_id(metadata: &Metadata) -> u64 {
+    metadata.ino()
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Access {
+    uid: u32,
+    mode: u32,
+    is_dir: bool,
+}
+
+impl Access {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        Access { uid: metadata.uid(), mode: metadata.mode() & 0o777, is_dir: metadata.is_dir() }
+    }
+
+    pub(super) fn owner(&self) -> User {
+        User::from_uid(self.uid)
+    }
+
+    pub(super) fn is_private(&self) -> bool {
+        self.mode & 0o077 == 0
+    }
+
+    pub(super) fn is_writable_by_others(&self) -> bool {
+        self.mode & 0o022 != 0
+    }
+
+    pub(super) fn restrict_command(&self, path: &Path) -> String {
+        format!("chmod {:o} {}", if self.is_dir { PRIVATE_DIR } else { PRIVATE_FILE }, path.display())
+    }
+}
+
+impl fmt::Display for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "mode {:03o}", self.mode)
+    }
+}

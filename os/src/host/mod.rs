@@ -1,0 +1,9 @@
+//! The name of this machine.
+
+#[cfg_attr(unix, path = "unix.rs")]
+mod imp;
+
+/// The host name, which may include a domain.
+pub fn host_name() -> String {
+    imp::host_name()
+}

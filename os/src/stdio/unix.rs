@@ -1,0 +1,19 @@
+use rustix::event::{PollFd, PollFlags, poll};
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd as _;
+
+pub(super) fn stdin_file() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
+}
+
+pub(super) fn wait_for_stdout_close() -> io::Result<()> {
+    let stdout = io::stdout();
+    // `poll` reports errors and hang-ups even if no event is requested.
+    let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+    rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
+    match polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
+        true => Ok(()),
+        false => Err(io::ErrorKind::Unsupported.into()),
+    }
+}

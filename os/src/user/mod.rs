@@ -1,0 +1,28 @@
+//! User accounts.
+
+#[cfg_attr(unix, path = "unix.rs")]
+mod imp;
+
+use std::fmt;
+
+/// A user account of this machine. Displays its id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct User(imp::Id);
+
+impl User {
+    /// The user of this process.
+    pub fn current() -> Self {
+        User(imp::current())
+    }
+
+    /// Whether this user may access the files of all others: root on Unix.
+    pub fn is_superuser(&self) -> bool {
+        self.0 == imp::SUPERUSER
+    }
+}
+
+impl fmt::Display for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
