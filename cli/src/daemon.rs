@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 pub(crate) use chinwag_daemon::config::parse_invite;
+pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_home;
-pub(crate) use chinwag_daemon::home::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::log::{Style, kept_events, line};
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
@@ -20,20 +20,20 @@ pub(crate) fn found(
     keeps_root: bool,
 ) -> Result<InitReply, Failure> {
     let data = data.map_or_else(default_dir, |dir| Ok(dir.to_owned()))?;
-    let (papers, id, root) = chinwag_daemon::found(&data, overlay, keeps_root)?;
+    let (credentials, id, root) = chinwag_daemon::found(&data, overlay, keeps_root)?;
     let name = chinwag_daemon::name_at(&data, name)?;
-    let overlay = Overlay { id: papers.overlay(), name: papers.name };
+    let overlay = Overlay { id: credentials.overlay(), name: credentials.name };
     Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
 }
 
 /// The root key of the overlay in a data directory.
 pub(crate) fn root(data: &Path) -> Result<(OverlayName, RootCode), Failure> {
-    chinwag_daemon::home::root_of(data)
+    chinwag_daemon::data_dir::root_of(data)
 }
 
 /// Deletes it.
 pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
-    chinwag_daemon::home::remove_root(data)
+    chinwag_daemon::data_dir::remove_root(data)
 }
 
 /// Examines a data directory, and what this process may use of the machine, without a daemon.

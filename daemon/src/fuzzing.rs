@@ -15,7 +15,7 @@ pub use crate::doctor::quic::is_answer as quic_answer;
 pub use crate::net::kad::disk::reread as guest_row;
 pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
-pub use crate::store::home::Papers;
+pub use crate::store::data_dir::Credentials;
 
 /// What a multicast packet says to the members of an overlay. The inner `None` is a question.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {
@@ -61,13 +61,13 @@ pub fn record_row(place: &[u8], row: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The text of `overlay.toml`.
-pub fn papers(text: &str) -> Result<Papers, String> {
-    Papers::parse(text)
+pub fn credentials(text: &str) -> Result<Credentials, String> {
+    Credentials::parse(text)
 }
 
 /// The text of `overlay.toml`, from what it says.
-pub fn papers_text(papers: &Papers) -> String {
-    papers.to_text()
+pub fn papers_text(credentials: &Credentials) -> String {
+    credentials.to_text()
 }
 
 /// The text of `config.toml`: whether it is one, or what is told to whoever wrote it.
@@ -127,7 +127,7 @@ mod tests {
                 }
             }
             let _ = (record_row(&[0; 32], &row(&bytes)), guest_row(&[0; 32], &bytes), admission(&bytes));
-            let _ = (papers(&text), config(&text), log_filter(&text), query::<chinwag_api::KeysQuery>(&text));
+            let _ = (credentials(&text), config(&text), log_filter(&text), query::<chinwag_api::KeysQuery>(&text));
             if let Some((writes, token_again)) = token(&text) {
                 prop_assert_eq!(token(&token_again), Some((writes, token_again)));
             }

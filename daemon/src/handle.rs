@@ -7,7 +7,7 @@ use crate::events::bus::{EventBus, Subscription};
 use crate::events::{EventSink, LogEvent};
 use crate::http;
 use crate::ops::join::enter;
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state::Offer;
 use crate::tasks::{self, hook, unattended};
 use chinwag_api::event::Level;
@@ -43,26 +43,26 @@ impl Daemon {
     /// # Errors
     /// Whatever stands in the way, told for people. Nothing is left running.
     pub async fn start(config: Config) -> Result<Handle, Failure> {
-        let home = Home::open(&config.data)?;
-        home.check_not_superseded()?;
-        unattended::check_not_left(&home, &config)?;
+        let data_dir = DataDir::open(&config.data)?;
+        data_dir.check_not_superseded()?;
+        unattended::check_not_left(&data_dir, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
-        let events = EventSink::open(EventBus::new(rand::random()), home.events_path());
+        let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
         if let Some(path) = &config.invite_to {
             unattended::clear(path)?;
         }
         if let Some(overlay) = &config.init {
-            unattended::found(&home, overlay)?;
+            unattended::found(&data_dir, overlay)?;
         }
         let seed = match &config.join {
-            Some(join) => enter(&home, join, &events).await?,
+            Some(join) => enter(&data_dir, join, &events).await?,
             None => None,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state = State::start(config, home, claim, events.clone(), seed).await?;
+        let state = State::start(config, data_dir, claim, events.clone(), seed).await?;
         let listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
             Err(failure) => {
@@ -93,8 +93,8 @@ impl Handle {
     }
 
     /// Stores the name for starts without a flag.
-    pub(crate) fn remember_name(&self, name: &Name) {
-        self.state.home().remember_name(name);
+    pub(crate) fn save_name(&self, name: &Name) {
+        self.state.data_dir().save_name(name);
     }
 
     /// The node.
@@ -106,8 +106,8 @@ impl Handle {
     ///
     /// # Errors
     /// Only if the daemon is stopping.
-    pub async fn overlay(&self) -> Result<Option<Papers>, Failure> {
-        Ok(self.state.engine().await?.papers().cloned())
+    pub async fn overlay(&self) -> Result<Option<Credentials>, Failure> {
+        Ok(self.state.engine().await?.credentials().cloned())
     }
 
     /// Its connections, on which a benchmark sends the frames of a hostile member. Not stable.
@@ -126,7 +126,7 @@ impl Handle {
     /// # Errors
     /// Only if the daemon is stopping.
     pub(crate) async fn opened(&self) -> Result<(), Failure> {
-        if self.state.engine().await?.papers().is_some() {
+        if self.state.engine().await?.credentials().is_some() {
             self.state.addresses_opened().await;
         }
         // Others on this machine find it by its entry.
@@ -240,8 +240,8 @@ impl Handle {
                     .hint("chinwag doctor    examines its store"))
             }
             StopReason::Superseded | StopReason::Outdated(_) => {
-                let failure = self.state.home().superseded();
-                Err(match self.state.home().check_not_superseded() {
+                let failure = self.state.data_dir().superseded();
+                Err(match self.state.data_dir().check_not_superseded() {
                     Ok(()) => failure
                         .because("that could not be recorded on the disk: a start here stops the other copy"),
                     Err(_) => failure,
@@ -271,7 +271,7 @@ impl Handle {
     pub(crate) async fn leave_on_terminate(&self) {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
-            && engine.papers().is_some()
+            && engine.credentials().is_some()
             && let Err(why) = crate::ops::leave::leave(&self.state, false, Some(TERM_HAND_OVER_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
@@ -296,10 +296,10 @@ impl Handle {
         self.state.history().save();
         self.state.events().emit(LogEvent::new(Level::Info, "daemon.stopped"));
         self.state.events().save();
-        let archived = left.map_or(Ok(()), |id| self.state.home().archive(id));
+        let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
         // An API connection that is still open keeps `state`, but neither the name nor the home.
         self.state.registration().release();
-        self.state.home().release();
+        self.state.data_dir().release();
         archived
     }
 }

@@ -45,4 +45,4 @@ pub use handle::{Daemon, Handle};
 pub use net::transport;
 pub use ops::snapshots;
 pub use process::{command, failure_in_log, found, log_file, main, name_at, run};
-pub use store::home;
+pub use store::data_dir;

@@ -7,7 +7,7 @@
 pub(crate) mod amount;
 
 use crate::config::amount;
-use crate::store::home::{self, Home};
+use crate::store::data_dir::{self, DataDir};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::address::Network;
@@ -377,7 +377,7 @@ impl Config {
     pub fn from_args(args: &DaemonArgs) -> Result<(Self, Logging), Failure> {
         let data = match &args.data {
             Some(dir) => dir.clone(),
-            None => home::default_dir()?,
+            None => data_dir::default_dir()?,
         };
         let file = match &args.config {
             Some(path) => File::read(path)?.ok_or_else(|| {
@@ -385,8 +385,8 @@ impl Config {
             })?,
             None => File::read(&data.join("config.toml"))?.unwrap_or_default(),
         };
-        let name = args.name.clone().or(file.name).or_else(|| Home::peek(&data).last_name());
-        let default = Config::new(data, name.unwrap_or_else(home::default_name));
+        let name = args.name.clone().or(file.name).or_else(|| DataDir::read_only(&data).last_name());
+        let default = Config::new(data, name.unwrap_or_else(data_dir::default_name));
         let listen =
             Some(args.listen.clone()).filter(|listen| !listen.is_empty()).or(file.listen).unwrap_or_default();
         let open = Some(args.open.clone()).filter(|open| !open.is_empty()).or(file.open);
@@ -618,8 +618,8 @@ mod tests {
             let name = flag.map(|name| name.parse().unwrap());
             configured(&dir, text, DaemonArgs { name, ..DaemonArgs::default() }).unwrap().name
         };
-        assert_eq!(name("", None), home::default_name());
-        Home::open(dir.path()).unwrap().remember_name(&"cy".parse().unwrap());
+        assert_eq!(name("", None), data_dir::default_name());
+        DataDir::open(dir.path()).unwrap().save_name(&"cy".parse().unwrap());
         assert_eq!(name("", None).as_str(), "cy");
         assert_eq!(name("name = 'ada'", None).as_str(), "ada");
         assert_eq!(name("name = 'ada'", Some("bob")).as_str(), "bob");

@@ -2,8 +2,8 @@
 
 use crate::engine::ReplicaSummary;
 use crate::ops::snapshots;
+use crate::store::data_dir::DataDir;
 use crate::store::dht::{self, ExaminedRecords};
-use crate::store::home::Home;
 use crate::store::state::{self, Examined};
 use chinwag_api::{Check, CheckedRecords, CheckedStore, Failure, Finding, Verdict};
 use std::path::Path;
@@ -22,14 +22,14 @@ const START_OVER: &str = "if other members have all writes (chinwag members: BEH
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
 pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
-    crate::store::home::check_utf8(dir)?;
+    crate::store::data_dir::check_utf8(dir)?;
     if !dir.is_dir() {
         let kind = chinwag_api::Kind::BadRequest;
         return Err(Failure::new(kind, format!("there is no data directory {}", dir.display()))
             .hint("name another one: --data DIR"));
     }
-    let examined = storage::examine(&Home::peek(dir).store_path())?;
-    let kept = records::examine(&Home::peek(dir).records_path(), blobs)?.map(Ok);
+    let examined = storage::examine(&DataDir::read_only(dir).store_path())?;
+    let kept = records::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
     let live = Finding::unknown("live", "no daemon runs on it, so there is no memory to compare it with");
     Ok(match examined {
         None => {

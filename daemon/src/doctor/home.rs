@@ -2,7 +2,7 @@
 
 use super::{databases, size, span};
 use crate::config::{Config, DaemonArgs};
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{NodeId, OverlayId};
 use chinwag_os::User;
@@ -41,12 +41,12 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
             return vec![Finding::bad("data", message, "run chinwag doctor as the user of the daemon")];
         }
     };
-    let home = Home::peek(dir);
+    let data_dir = DataDir::read_only(dir);
     let mut findings = vec![directory(dir, &meta)];
     findings.extend(disk(dir));
     findings.extend(databases::examine(dir));
     findings.extend(settings(dir));
-    let id = match home.identity() {
+    let id = match data_dir.identity() {
         Ok(Some(key)) => {
             findings.push(Finding::good(
                 "key",
@@ -64,20 +64,20 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
         }
     };
     if id.is_some()
-        && let Err(failure) = home.check_not_superseded()
+        && let Err(failure) = data_dir.check_not_superseded()
     {
         findings.push(of_failure("key", &failure));
     }
-    if let Err(failure) = home.door_identity() {
+    if let Err(failure) = data_dir.gateway_identity() {
         findings.push(of_failure("door", &failure));
     }
-    match home.papers() {
-        Ok(Some(papers)) => {
+    match data_dir.credentials() {
+        Ok(Some(credentials)) => {
             let excluded =
-                crate::engine::authorizer::stored_exclusion(&home).map(|why| of_failure("grant", &why));
-            findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&papers, id))));
-            findings.push(root(&home, papers.overlay()));
-            let members = crate::store::members::read(&home.members_path(), papers.overlay());
+                crate::engine::authorizer::stored_exclusion(&data_dir).map(|why| of_failure("grant", &why));
+            findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&credentials, id))));
+            findings.push(root(&data_dir, credentials.overlay()));
+            let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
             findings.extend(members.err().map(|failure| of_failure("members", &failure)));
         }
         Ok(None) => findings.push(
@@ -91,9 +91,9 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
 }
 
 /// Whether the papers admit `node`.
-fn examine_papers(papers: &Papers, node: NodeId) -> Finding {
-    let name = &papers.name;
-    match papers.grant.verify(papers.overlay(), node) {
+fn examine_papers(credentials: &Credentials, node: NodeId) -> Finding {
+    let name = &credentials.name;
+    match credentials.grant.verify(credentials.overlay(), node) {
         Ok(role) => Finding::good("grant", format!("{role} of {name}")),
         Err(why) => Finding::bad(
             "grant",
@@ -215,8 +215,8 @@ fn settings(dir: &Path) -> Option<Finding> {
 }
 
 /// Where the overlay's root key is, as far as this home knows.
-fn root(home: &Home, overlay: OverlayId) -> Finding {
-    match home.root() {
+fn root(data_dir: &DataDir, overlay: OverlayId) -> Finding {
+    match data_dir.root() {
         Ok(Some(root)) if OverlayId::of_root(&root.id()) == overlay => Finding::good(
             "root",
             "the overlay's root key is on this disk, and a thief would have it too; keep its code elsewhere: chinwag root",
@@ -246,8 +246,8 @@ mod tests {
     fn founded() -> (tempfile::TempDir, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path().join("home");
-        let home = Home::open(&at).unwrap();
-        home.found("home".parse().unwrap(), true, clock::entropy).unwrap();
+        let data_dir = DataDir::open(&at).unwrap();
+        data_dir.init_overlay("home".parse().unwrap(), true, clock::entropy).unwrap();
         (dir, at)
     }
 
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn a_running_daemons_home_can_be_examined_too() {
         let (_dir, at) = founded();
-        let _in_use = Home::open(&at).unwrap();
+        let _in_use = DataDir::open(&at).unwrap();
         assert_eq!(of(&examine_home(&at), "key").verdict, Verdict::Good);
     }
 
@@ -334,11 +334,11 @@ mod tests {
     #[test]
     fn a_grant_for_another_key_is_a_problem() {
         let (root, node) = (Keypair::from_secret([1; 32]), Keypair::from_secret([2; 32]).id());
-        let papers =
-            Papers { name: "home".parse().unwrap(), grant: Grant::by_root(&root, node, Role::Member) };
-        let good = examine_papers(&papers, node);
+        let credentials =
+            Credentials { name: "home".parse().unwrap(), grant: Grant::by_root(&root, node, Role::Member) };
+        let good = examine_papers(&credentials, node);
         assert_eq!((good.verdict, good.message.as_str()), (Verdict::Good, "member of home"));
-        let borrowed = examine_papers(&papers, root.id());
+        let borrowed = examine_papers(&credentials, root.id());
         assert!(borrowed.verdict == Verdict::Bad && !borrowed.tries.is_empty(), "{borrowed:?}");
     }
 }

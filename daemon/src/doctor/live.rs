@@ -56,7 +56,7 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
         return Ok(findings);
     }
     let gauges = engine.gauges();
-    if engine.papers().is_none() {
+    if engine.credentials().is_none() {
         findings
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);

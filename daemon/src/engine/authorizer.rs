@@ -3,7 +3,7 @@
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::members;
 use crate::store::state::{Offer, Redeemed, Shown, Storage};
 use chinwag_api::event::Level;
@@ -46,8 +46,8 @@ impl Authorizer {
     }
 
     /// Whether this node, whose papers these are, is still a member. See [`check_member`].
-    pub(crate) fn check_member(&self, papers: &Papers) -> Result<(), Failure> {
-        check_member(&lock(&self.roll), papers, self.now())
+    pub(crate) fn check_member(&self, credentials: &Credentials) -> Result<(), Failure> {
+        check_member(&lock(&self.roll), credentials, self.now())
     }
 
     /// A copy of the roll.
@@ -73,16 +73,16 @@ impl Authorizer {
 ///
 /// # Errors
 /// Why it is not. The last hint is the way back.
-fn check_member(roll: &Roll, papers: &Papers, now: WallTime) -> Result<(), Failure> {
+fn check_member(roll: &Roll, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
-    let (overlay, refused) = (&papers.name, |message: String| Failure::new(Kind::NotMember, message));
-    Err(match roll.rights(&papers.grant, now) {
+    let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
+    Err(match roll.rights(&credentials.grant, now) {
         Ok(_) => return Ok(()),
         Err(Exclusion::Ended(_)) => {
             refused(format!("this node was a guest of {overlay}, and its time is over"))
                 .hint("ask an admin to prolong it: chinwag grant NAME --for 30d")
         }
-        Err(Exclusion::Removed(_)) if roll.leave(&papers.grant.node()).is_some() => {
+        Err(Exclusion::Removed(_)) if roll.leave(&credentials.grant.node()).is_some() => {
             refused(format!("this node has left {overlay}")).hint(JOIN_AGAIN)
         }
         Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
@@ -95,10 +95,10 @@ fn check_member(roll: &Roll, papers: &Papers, now: WallTime) -> Result<(), Failu
 
 /// Why the node of a data directory is no longer a member, by its members file. It needs no daemon. `None` also if a file can't be
 /// read: a start and `chinwag doctor` report that.
-pub(crate) fn stored_exclusion(home: &Home) -> Option<Failure> {
-    let papers = home.papers().ok()??;
-    let stored = members::read(&home.members_path(), papers.overlay()).ok()??;
-    check_member(&Roll::recovered(papers.overlay(), &stored.notices), &papers, clock::wall()).err()
+pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
+    let credentials = data_dir.credentials().ok()??;
+    let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
+    check_member(&Roll::recovered(credentials.overlay(), &stored.notices), &credentials, clock::wall()).err()
 }
 
 impl Admission for Authorizer {

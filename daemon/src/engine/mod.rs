@@ -30,8 +30,8 @@ use crate::net::kad::{self, Records, Teller};
 use crate::net::nat::{Exposure, Mapper};
 use crate::net::transport::{self as network, Clocks, Network, NetworkConfig, NetworkError};
 use crate::store::ages::AgesFile;
+use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::dht::{self as records, RecordStorage};
-use crate::store::home::{Home, Papers};
 use crate::store::members::{self as members_file, MembersWriter};
 use crate::store::state::{self as storage, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
 use chinwag_api::event::Level;
@@ -67,7 +67,7 @@ pub(crate) struct Engine {
     /// The key.
     keypair: Keypair,
     /// The overlay's papers; `None` for a node on its own.
-    papers: Option<Papers>,
+    credentials: Option<Credentials>,
     /// Its admission decisions, and the roll behind them.
     authorizer: Authorizer,
     /// This process life.
@@ -116,7 +116,7 @@ impl Engine {
     /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
     /// its replicated state too, so no client sees it without.
     pub(crate) async fn start(
-        home: &Home,
+        data_dir: &DataDir,
         config: &Config,
         name: &Name,
         seed: Option<Seed>,
@@ -124,20 +124,20 @@ impl Engine {
         history: History,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
-        let keypair = home.keypair(clock::entropy)?;
-        let papers = home.papers()?;
-        if let Some(papers) = &papers {
-            check_grant(papers, keypair.id())?;
+        let keypair = data_dir.keypair(clock::entropy)?;
+        let credentials = data_dir.credentials()?;
+        if let Some(credentials) = &credentials {
+            check_grant(credentials, keypair.id())?;
         }
         // A node that has just joined has no databases as a member yet.
-        let missing = crate::store::missing::at_start(home, papers.is_some() && seed.is_none());
-        let opened = storage::open(&home.store_path(), clock::wall(), rand::random())?;
+        let missing = crate::store::missing::at_start(data_dir, credentials.is_some() && seed.is_none());
+        let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
-        let held = records::open(&home.records_path())?;
+        let held = records::open(&data_dir.records_path())?;
 
         let mut reporter = Reporter::new(keypair.id(), name.clone(), log.clone(), config.log_private);
-        let members = match &papers {
-            Some(papers) => stored_members(home, papers, &mut reporter)?,
+        let members = match &credentials {
+            Some(credentials) => stored_members(data_dir, credentials, &mut reporter)?,
             None => StoredMembers::default(),
         };
         for (path, why) in missing {
@@ -152,7 +152,7 @@ impl Engine {
         let (storage, jobs) = Storage::new(report);
         let (report, records_stored) = mpsc::unbounded_channel();
         let (records, record_threads) = RecordStorage::start(held.store, report).map_err(no_thread)?;
-        let grant = papers.as_ref().map(|papers| papers.grant.clone());
+        let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
         // Without an overlay, a node is its own root and the only member.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
@@ -160,8 +160,8 @@ impl Engine {
             shelf: Arc::new(OverlayShelf::new(records.reader(), &commands)),
             tell: teller(&commands),
         };
-        let open_door = match &papers {
-            Some(_) => open(home, config, &served).await?,
+        let open_door = match &credentials {
+            Some(_) => open(data_dir, config, &served).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the door opens when it does";
@@ -177,13 +177,13 @@ impl Engine {
         let verifier = Verifier::default();
         let authorizer =
             Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
-        let network = match &papers {
-            Some(_) => Some(listen(home, config, &keypair, &authorizer, served, &verifier).await?),
+        let network = match &credentials {
+            Some(_) => Some(listen(data_dir, config, &keypair, &authorizer, served, &verifier).await?),
             // Without an overlay there are no members that could connect.
             None => None,
         };
 
-        let (ages_file, ages) = AgesFile::open(home.ages_path(), clock::now());
+        let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
         let (node, build) = {
             let state = chinwag_gossip::Recovered::default();
             let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
@@ -203,9 +203,9 @@ impl Engine {
             network: network.clone().zip(inbox),
             mapper,
             storage: storage.clone(),
-            members: papers
+            members: credentials
                 .as_ref()
-                .map(|papers| MembersWriter::start(home.members_path(), papers.overlay())),
+                .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay())),
             authorizer: authorizer.clone(),
             stored,
             records: records.clone(),
@@ -226,7 +226,7 @@ impl Engine {
         });
         let engine = Engine {
             keypair,
-            papers,
+            credentials,
             authorizer,
             generation,
             gauges,
@@ -277,8 +277,8 @@ impl Engine {
     }
 
     /// The overlay's name and this node's grant; `None` outside an overlay.
-    pub(crate) fn papers(&self) -> Option<&Papers> {
-        self.papers.as_ref()
+    pub(crate) fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref()
     }
 
     pub(crate) fn authorizer(&self) -> &Authorizer {
@@ -398,8 +398,8 @@ impl Engine {
     /// # Errors
     /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
     pub(crate) fn check_member(&self) -> Result<(), Failure> {
-        let Some(papers) = &self.papers else { return Ok(()) };
-        self.authorizer.check_member(papers)
+        let Some(credentials) = &self.credentials else { return Ok(()) };
+        self.authorizer.check_member(credentials)
     }
 
     /// The node's problems: an eviction, stuck threads and tasks, and the driver's faults.
@@ -480,19 +480,23 @@ impl Engine {
 }
 
 /// Reads the members file, or creates it at the first start in an overlay.
-fn stored_members(home: &Home, papers: &Papers, reporter: &mut Reporter) -> Result<StoredMembers, Failure> {
-    let path = home.members_path();
-    if let Some(members) = members_file::read(&path, papers.overlay())? {
+fn stored_members(
+    data_dir: &DataDir,
+    credentials: &Credentials,
+    reporter: &mut Reporter,
+) -> Result<StoredMembers, Failure> {
+    let path = data_dir.members_path();
+    if let Some(members) = members_file::read(&path, credentials.overlay())? {
         return Ok(members);
     }
-    let is_lost = !path.exists() && home.last_port().is_some();
+    let is_lost = !path.exists() && data_dir.last_port().is_some();
     if is_lost {
         let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
         let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
         reporter.tell(clock::wall(), row.with("why", why), None);
     }
     let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
-    members_file::write(&path, papers.overlay(), &members).map_err(|e| {
+    members_file::write(&path, credentials.overlay(), &members).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })?;
     Ok(members)
@@ -510,9 +514,10 @@ fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
     })
 }
 
-fn check_grant(papers: &Papers, id: NodeId) -> Result<(), Failure> {
-    papers.grant.verify(papers.overlay(), id).map(|_| ()).map_err(|e| {
-        let failure = Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", papers.name));
+fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
+    credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
+        let failure =
+            Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", credentials.name));
         failure.because(e.to_string()).hint(
             "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
         )
@@ -561,13 +566,13 @@ fn node(
 }
 
 /// The open door, if it is asked for.
-async fn open(home: &Home, config: &Config, served: &Records) -> Result<Option<kad::Door>, Failure> {
+async fn open(data_dir: &DataDir, config: &Config, served: &Records) -> Result<Option<kad::Door>, Failure> {
     if config.open.is_empty() {
         return Ok(None);
     }
-    let keypair = home.door_keypair(clock::entropy)?;
+    let keypair = data_dir.gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
-    kad::Door::open(&keypair, &listen, &home.door_path(), served.clone()).await.map(Some)
+    kad::Door::open(&keypair, &listen, &data_dir.door_path(), served.clone()).await.map(Some)
 }
 
 /// Tells rows through the driver, as long as there is one. It does not keep the driver running.
@@ -582,7 +587,7 @@ fn teller(commands: &mpsc::Sender<Command>) -> Teller {
 }
 
 async fn listen(
-    home: &Home,
+    data_dir: &DataDir,
     config: &Config,
     keypair: &Keypair,
     authorizer: &Authorizer,
@@ -591,7 +596,7 @@ async fn listen(
 ) -> Result<(Network, network::Inbox), Failure> {
     let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
         // The port of last time, so that the addresses which others remember stay true; else the usual one; else any.
-        let mut ports: Vec<u16> = home.last_port().into_iter().chain([PORT, 0]).collect();
+        let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
         ports.into_iter().map(everywhere).collect()
     } else {

@@ -9,7 +9,7 @@ use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
 use crate::http;
 use crate::net::mdns::Lan;
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
@@ -31,7 +31,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 /// A running daemon: its settings, its data directory, its events, and the current [`Engine`].
 pub(crate) struct State {
     config: Config,
-    home: Home,
+    data_dir: DataDir,
     name: Name,
     started: Moment,
     events: EventSink,
@@ -78,19 +78,19 @@ impl State {
     /// Starts the first engine. `claim` is the daemon's name in the runtime directory, if it serves the API.
     pub(crate) async fn start(
         config: Config,
-        home: Home,
+        data_dir: DataDir,
         claim: Option<Claim>,
         events: EventSink,
         seed: Option<Seed>,
     ) -> Result<Arc<Self>, Failure> {
-        let me = home.keypair(clock::entropy)?.id();
+        let me = data_dir.keypair(clock::entropy)?.id();
         let mut state = State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
-            history: History::open(home.history_path(), me, clock::wall(), events.clone()),
+            history: History::open(data_dir.history_path(), me, clock::wall(), events.clone()),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
             config,
-            home,
+            data_dir,
             started: clock::now(),
             events,
             locks: OperationLocks::default(),
@@ -113,8 +113,8 @@ impl State {
         &self.config
     }
 
-    pub(crate) fn home(&self) -> &Home {
-        &self.home
+    pub(crate) fn data_dir(&self) -> &DataDir {
+        &self.data_dir
     }
 
     /// The member's name, with a suffix if another daemon of this machine has the configured one.
@@ -221,20 +221,20 @@ impl State {
         reason.ok().flatten().expect("a reason, because `self` owns the sender")
     }
 
-    /// Stores `papers`, stops the engine and starts another. Dropping the future doesn't interrupt the restart.
+    /// Stores `credentials`, stops the engine and starts another. Dropping the future doesn't interrupt the restart.
     ///
     /// # Errors
     /// If storing fails, nothing changes. If the new engine doesn't start, a store that was set aside is restored, and the
     /// daemon stops with that error.
     pub(crate) async fn restart(
         self: &Arc<Self>,
-        papers: &Papers,
+        credentials: &Credentials,
         seed: Option<Seed>,
         store: ExistingStore,
     ) -> Result<(), Failure> {
         match store {
-            ExistingStore::Keep => self.home.keep(papers)?,
-            ExistingStore::SetAside => self.home.keep_without_store(papers)?,
+            ExistingStore::Keep => self.data_dir.save_credentials(credentials)?,
+            ExistingStore::SetAside => self.data_dir.save_credentials_without_store(credentials)?,
         }
         tokio::spawn(self.clone().replace_engine(seed, store)).await.unwrap_or_else(|panic| {
             self.stop(StopReason::Failed(panic.to_string()));
@@ -246,7 +246,7 @@ impl State {
     pub(crate) async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
         // The store must be closed before its generation is raised.
         self.engine().await?.stop(StopMode::Restart).await;
-        crate::store::state::raise_generation(&self.home.store_path(), floor)?;
+        crate::store::state::raise_generation(&self.data_dir.store_path(), floor)?;
         self.clone().replace_engine(None, ExistingStore::Keep).await
     }
 
@@ -268,7 +268,7 @@ impl State {
             Err(failure) => failure,
         };
         if store == ExistingStore::SetAside
-            && let Err(why) = self.home.restore_store()
+            && let Err(why) = self.data_dir.restore_store()
         {
             failure = failure.because(why.to_string());
         }
@@ -285,29 +285,31 @@ impl State {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
         let (events, history, addresses) =
             (self.events.clone(), self.history.clone(), self.addresses.clone());
-        Engine::start(&self.home, &config, &self.name, seed, events, history, addresses).await.map(Arc::new)
+        Engine::start(&self.data_dir, &config, &self.name, seed, events, history, addresses)
+            .await
+            .map(Arc::new)
     }
 
     /// Updates the daemon's entry in the runtime directory. A member has none until its addresses are known.
     pub(crate) async fn publish(&self) {
         let Ok(engine) = self.engine().await else { return };
-        let (papers, addresses) = (engine.papers(), self.addresses());
+        let (credentials, addresses) = (engine.credentials(), self.addresses());
         let port = addresses.first().map(|address| address.socket.port());
-        if papers.is_some() && port.is_none() {
+        if credentials.is_some() && port.is_none() {
             return;
         }
         let published = self.registration.publish(|socket| Entry {
             name: self.name.clone(),
             pid: std::process::id(),
             socket,
-            data: self.home.dir().to_owned(),
-            overlay: papers.map(|papers| papers.overlay()),
-            overlay_name: papers.map(|papers| papers.name.clone()),
+            data: self.data_dir.path().to_owned(),
+            overlay: credentials.map(|credentials| credentials.overlay()),
+            overlay_name: credentials.map(|credentials| credentials.name.clone()),
             id: engine.id(),
             addresses,
         });
         match (published, port) {
-            (Ok(true), Some(port)) => self.home.remember_port(port),
+            (Ok(true), Some(port)) => self.data_dir.save_port(port),
             (Ok(_), _) => {}
             (Err(why), _) => {
                 self.events.emit(LogEvent::new(Level::Warn, "runtime.unwritable").with("why", why))

@@ -14,21 +14,21 @@ use tokio::time::timeout;
 const HOME_WITHIN: Duration = Duration::from_secs(4);
 
 pub(super) async fn doctor(State(daemon): Daemon) -> Answered<Doctor> {
-    let (home, live) = tokio::join!(home(&daemon), live::examine(&daemon));
-    let mut findings = home?;
+    let (data_dir, live) = tokio::join!(data_dir(&daemon), live::examine(&daemon));
+    let mut findings = data_dir?;
     findings.extend(examine_machine());
     findings.extend(live?);
-    Ok(Reply(Doctor::new(Some(daemon.name().to_string()), daemon.home().dir().to_owned(), findings)))
+    Ok(Reply(Doctor::new(Some(daemon.name().to_string()), daemon.data_dir().path().to_owned(), findings)))
 }
 
 /// Examines the data directory. That waits for the disk, which may hang: then the finding says so, and no further
 /// examination begins until this one ends.
-async fn home(daemon: &engine::State) -> Result<Vec<Finding>, Failure> {
+async fn data_dir(daemon: &engine::State) -> Result<Vec<Finding>, Failure> {
     let hangs = || vec![Finding::bad("disk", "the disk of the data directory does not answer", CHECK_DISK)];
     let Ok(alone) = timeout(HOME_WITHIN, daemon.locks().doctor.clone().lock_owned()).await else {
         return Ok(hangs());
     };
-    let data = daemon.home().dir().to_owned();
+    let data = daemon.data_dir().path().to_owned();
     let examined = tokio::task::spawn_blocking(move || {
         let _alone = alone;
         examine_home(&data)

@@ -7,7 +7,7 @@ use crate::events::Reporter;
 use crate::events::names;
 use crate::http::{Answered, Daemon, Reply, Text, parse};
 use crate::net::transport::admission::Admission;
-use crate::store::home::Papers;
+use crate::store::data_dir::Credentials;
 use axum::extract::State;
 use chinwag_api::{EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants, Kind, Renewed};
 use chinwag_base::{
@@ -25,8 +25,8 @@ use tokio::time::{Instant, sleep};
 /// How long an eviction waits until all connected members know of it.
 const INFORMED_WITHIN: Duration = Duration::from_secs(1);
 
-fn papers(engine: &Engine) -> Result<&Papers, Failure> {
-    engine.papers().ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
+fn credentials(engine: &Engine) -> Result<&Credentials, Failure> {
+    engine.credentials().ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
 }
 
 /// All members and former members, with the grants that they show.
@@ -62,7 +62,7 @@ async fn find(engine: &Engine, member: String, command: &str) -> Result<Named, F
 
 pub(crate) async fn grants(State(daemon): Daemon) -> Answered<Grants> {
     let engine = daemon.engine().await?;
-    papers(&engine)?;
+    credentials(&engine)?;
     let (members, roll) = (shown(&engine).await?, engine.authorizer().roll());
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
@@ -123,7 +123,7 @@ fn row(name: String, grant: &Grant, by: String) -> GrantRow {
 pub(crate) async fn grant(State(daemon): Daemon, body: Text) -> Answered<GrantRow> {
     let request: GrantRequest = parse(&body)?;
     let engine = daemon.member_engine().await?;
-    let overlay = papers(&engine)?;
+    let overlay = credentials(&engine)?;
     let Named { name, id } = find(&engine, request.member.clone(), "grant").await?;
     let (members, mut roll, now) = (shown(&engine).await?, engine.authorizer().roll(), clock::wall());
     let shown = members.iter().map(|(_, shown)| shown).find(|shown| shown.node() == id);
@@ -192,7 +192,7 @@ pub(crate) fn check_end(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
     }
 }
 
-fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
+fn not_admin(engine: &Engine, overlay: &Credentials, why: GrantError) -> Failure {
     let role = engine.authorizer().grant().role();
     let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
     match why {
@@ -204,7 +204,7 @@ fn not_admin(engine: &Engine, overlay: &Papers, why: GrantError) -> Failure {
 pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted> {
     let EvictRequest { member, root, renew, readmit, dry_run } = parse(&body)?;
     let engine = daemon.engine().await?;
-    let overlay = papers(&engine)?;
+    let overlay = credentials(&engine)?;
     let Named { name, id } = find(&engine, member, "evict").await?;
     if id == engine.id() {
         return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave").into());
@@ -247,7 +247,7 @@ pub(crate) async fn evict(State(daemon): Daemon, body: Text) -> Answered<Evicted
     Ok(Reply(Evicted { name, id, renewed, informed, connected, after_ms }))
 }
 
-fn parse_root(code: &str, overlay: &Papers) -> Result<RootCode, Failure> {
+fn parse_root(code: &str, overlay: &Credentials) -> Result<RootCode, Failure> {
     let code: RootCode = code.parse().map_err(|e: RootCodeError| {
         Failure::new(Kind::BadRequest, e.to_string()).hint("type it as `chinwag root` has shown it")
     })?;
@@ -264,7 +264,7 @@ fn parse_root(code: &str, overlay: &Papers) -> Result<RootCode, Failure> {
 /// A thief may have appointed admins, so all come back as members at most. The nodes in `readmit`, which it has evicted, are members again.
 fn signed(
     engine: &Engine,
-    overlay: &Papers,
+    overlay: &Credentials,
     members: &[(Name, Grant)],
     (id, name): (NodeId, &str),
     root: Option<&RootCode>,

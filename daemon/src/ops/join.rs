@@ -5,7 +5,7 @@ use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{DialFailure, RedeemError, Redeemed, identify, redeem};
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
@@ -29,14 +29,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// If the invite is of another overlay than the home, or is not redeemed, or if the home has keys but no overlay. A file is
 /// judged later, since it may change.
 pub(crate) async fn enter(
-    home: &Home,
+    data_dir: &DataDir,
     join: &JoinBy,
     log: &EventSink,
 ) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
-    if let Some(papers) = home.papers()? {
+    if let Some(credentials) = data_dir.credentials()? {
         return match join {
-            JoinBy::Invite(invite) if !invite.is_to(papers.overlay()) => {
-                Err(is_foreign(home, &papers, invite))
+            JoinBy::Invite(invite) if !invite.is_to(credentials.overlay()) => {
+                Err(is_foreign(data_dir, &credentials, invite))
             }
             _ => Ok(None),
         };
@@ -45,12 +45,13 @@ pub(crate) async fn enter(
         JoinBy::Invite(invite) => invite.clone(),
         JoinBy::File(path) => wait_for_invite(path, log).await?,
     };
-    let keys = storage::live_keys(&home.store_path())?;
+    let keys = storage::live_keys(&data_dir.store_path())?;
     if keys > 0 {
-        return Err(has_keys(home, keys));
+        return Err(has_keys(data_dir, keys));
     }
-    let Redeemed { grant, inviter, .. } = ask(&home.keypair(clock::entropy)?, &invite, JOIN_WITHIN).await?;
-    home.keep(&Papers { name: invite.overlay_name.clone(), grant })?;
+    let Redeemed { grant, inviter, .. } =
+        ask(&data_dir.keypair(clock::entropy)?, &invite, JOIN_WITHIN).await?;
+    data_dir.save_credentials(&Credentials { name: invite.overlay_name.clone(), grant })?;
     Ok(Some((inviter, invite.addresses)))
 }
 
@@ -73,16 +74,16 @@ async fn wait_for_invite(path: &Path, log: &EventSink) -> Result<Invite, Failure
     }
 }
 
-pub(crate) fn has_overlay(papers: &Papers) -> Failure {
-    Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", papers.name))
+pub(crate) fn has_overlay(credentials: &Credentials) -> Failure {
+    Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
         .hint("a daemon with a data directory of its own: --data DIR")
 }
 
 /// The invite is to another overlay than the daemon's.
-pub(crate) fn is_foreign(home: &Home, papers: &Papers, invite: &Invite) -> Failure {
-    let (own, other) = (&papers.name, &invite.overlay_name);
+pub(crate) fn is_foreign(data_dir: &DataDir, credentials: &Credentials, invite: &Invite) -> Failure {
+    let (own, other) = (&credentials.name, &invite.overlay_name);
     let other = if own == other { "another one of that name".to_owned() } else { format!("overlay {other}") };
-    let dir = home.dir().display();
+    let dir = data_dir.path().display();
     Failure::new(
         Kind::HasOverlay,
         format!("this daemon already belongs to overlay {own}, and the invite is to {other}"),
@@ -92,13 +93,13 @@ pub(crate) fn is_foreign(home: &Home, papers: &Papers, invite: &Invite) -> Failu
 }
 
 /// With its old store, a joining daemon would replace the values of all members by its own.
-pub(crate) fn has_keys(home: &Home, keys: usize) -> Failure {
+pub(crate) fn has_keys(data_dir: &DataDir, keys: usize) -> Failure {
     Failure::new(
         Kind::HasKeys,
         format!("this daemon holds {keys} {} of its own", if keys == 1 { "key" } else { "keys" }),
     )
     .because("the overlay may have other values for them, which only `chinwag join` compares")
-    .hint(format!("chinwag join TOKEN --merge --data {}", home.dir().display()))
+    .hint(format!("chinwag join TOKEN --merge --data {}", data_dir.path().display()))
 }
 
 /// Shows the invite to the inviter and gets a grant for it.
@@ -107,8 +108,12 @@ pub(crate) async fn ask(keypair: &Keypair, invite: &Invite, within: Duration) ->
 }
 
 /// Finds the node at the addresses of an invite, for a member that needs no grant and has lost its way.
-pub(crate) async fn find_inviter(home: &Home, invite: &Invite, within: Duration) -> Result<NodeId, Failure> {
-    let keypair = home.keypair(clock::entropy)?;
+pub(crate) async fn find_inviter(
+    data_dir: &DataDir,
+    invite: &Invite,
+    within: Duration,
+) -> Result<NodeId, Failure> {
+    let keypair = data_dir.keypair(clock::entropy)?;
     identify(&keypair, &invite.addresses, within).await.map_err(|e| redeem_failure(&e, &invite.addresses))
 }
 

@@ -21,7 +21,7 @@ pub(crate) async fn leave(
     timeout: Option<Duration>,
 ) -> Result<LeaveReply, Failure> {
     let engine = daemon.engine().await?;
-    let Some(papers) = engine.papers() else {
+    let Some(credentials) = engine.credentials() else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
     // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
@@ -35,7 +35,7 @@ pub(crate) async fn leave(
     };
     let Left { is_confirmed, lost } = result.map_err(|error| match (engine.check_member(), error) {
         (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE),
-        (_, error) => failure(error, &papers.name),
+        (_, error) => failure(error, &credentials.name),
     })?;
     Ok(LeaveReply {
         name: daemon.name().to_string(),
@@ -43,7 +43,7 @@ pub(crate) async fn leave(
         confirmed: is_confirmed,
         lost_writes: lost.writes,
         lost_records: lost.records,
-        archive: daemon.home().archive_path(engine.id()),
+        archive: daemon.data_dir().archive_path(engine.id()),
     })
 }
 

@@ -12,7 +12,7 @@ use crate::net::transport::admission::Admission;
 use crate::ops::inviting::addresses_to_print;
 use crate::ops::join::{JOIN_WITHIN, ask, find_inviter, has_keys, is_foreign};
 use crate::ops::unsent::OwnWrites;
-use crate::store::home::Papers;
+use crate::store::data_dir::Credentials;
 use crate::store::state::Offer;
 use axum::extract::State;
 use chinwag_api::{
@@ -37,10 +37,11 @@ const MEET_WITHIN: Duration = Duration::from_secs(10);
 pub(crate) async fn init(State(daemon): Daemon, body: Text) -> Answered<InitReply> {
     let request: InitRequest = parse(&body)?;
     let _alone = daemon.locks().join.lock().await;
-    let (papers, root) = daemon.home().found(request.name, request.keep_root, clock::entropy)?;
-    daemon.restart(&papers, None, ExistingStore::Keep).await?;
+    let (credentials, root) =
+        daemon.data_dir().init_overlay(request.name, request.keep_root, clock::entropy)?;
+    daemon.restart(&credentials, None, ExistingStore::Keep).await?;
     Ok(Reply(InitReply {
-        overlay: Overlay { name: papers.name.clone(), id: papers.overlay() },
+        overlay: Overlay { name: credentials.name.clone(), id: credentials.overlay() },
         name: daemon.name().to_string(),
         id: daemon.engine().await?.id(),
         root: root.to_string(),
@@ -94,7 +95,7 @@ pub(crate) async fn make_invite(
         ));
     }
     let engine = daemon.engine().await?;
-    let papers = engine.papers().ok_or_else(|| {
+    let credentials = engine.credentials().ok_or_else(|| {
         Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet")
             .hint("chinwag init NAME    makes one")
             .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
@@ -102,9 +103,12 @@ pub(crate) async fn make_invite(
     engine.check_member()?;
     let own = engine.authorizer().grant().role();
     if own != Role::Admin {
-        return Err(Failure::new(Kind::NotAdmin, format!("this node's role in {} is {own}", papers.name))
-            .because("only an admin can invite")
-            .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
+        return Err(Failure::new(
+            Kind::NotAdmin,
+            format!("this node's role in {} is {own}", credentials.name),
+        )
+        .because("only an admin can invite")
+        .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
     }
     // This node and its invitee would take each other for the whole overlay.
     if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
@@ -113,7 +117,7 @@ pub(crate) async fn make_invite(
             .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
     }
     if !engine.authorizer().roll().has_capacity() {
-        return Err(Failure::new(Kind::Refused, format!("{} can't take more members", papers.name))
+        return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("it has stored so many removals that those of further members might not fit")
             .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
     }
@@ -139,8 +143,8 @@ pub(crate) async fn make_invite(
         Err(why) => return Err(Failure::new(Kind::Storage, "the invite could not be stored").because(why)),
     }
     Ok(Invite {
-        overlay_name: papers.name.clone(),
-        overlay: OverlayHint::of(papers.overlay()),
+        overlay_name: credentials.name.clone(),
+        overlay: OverlayHint::of(credentials.overlay()),
         secret,
         addresses: addresses_to_print(&addresses),
     })
@@ -153,15 +157,15 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
     let within = request.timeout_ms.map_or(JOIN_WITHIN, Duration::from_millis);
     let _alone = daemon.locks().join.lock().await;
     let engine = daemon.engine().await?;
-    if let Some(papers) = engine.papers() {
-        if !invite.is_to(papers.overlay()) {
-            return Err(is_foreign(daemon.home(), papers, &invite).into());
+    if let Some(credentials) = engine.credentials() {
+        if !invite.is_to(credentials.overlay()) {
+            return Err(is_foreign(daemon.data_dir(), credentials, &invite).into());
         }
         if engine.check_member().is_err() {
-            return rejoin(&daemon, papers, invite, within, started).await;
+            return rejoin(&daemon, credentials, invite, within, started).await;
         }
         // A member already, which may have lost its way: the invite has the address of another one.
-        let inviter = find_inviter(daemon.home(), &invite, within).await?;
+        let inviter = find_inviter(daemon.data_dir(), &invite, within).await?;
         let engine = daemon.engine().await?;
         if inviter == engine.id() {
             return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
@@ -172,38 +176,38 @@ pub(crate) async fn join(State(daemon): Daemon, body: Text) -> Answered<JoinRepl
         let met = joined(&daemon, inviter, invite.addresses.first().copied(), started).await;
         // The inviter may have told it that it is evicted.
         if met.is_err() && engine.check_member().is_err() {
-            return rejoin(&daemon, papers, invite, within, started).await;
+            return rejoin(&daemon, credentials, invite, within, started).await;
         }
         return met;
     }
     refuse_keys(&daemon, request.leave_keys).await?;
     let Redeemed { grant, inviter, address } =
-        ask(&daemon.home().keypair(clock::entropy)?, &invite, within).await?;
+        ask(&daemon.data_dir().keypair(clock::entropy)?, &invite, within).await?;
     // Clients may have written while the inviter was asked.
     refuse_keys(&daemon, request.leave_keys).await?;
     let store = if request.leave_keys { ExistingStore::SetAside } else { ExistingStore::Keep };
-    let papers = Papers { name: invite.overlay_name.clone(), grant };
-    daemon.restart(&papers, Some((inviter, invite.addresses)), store).await?;
+    let credentials = Credentials { name: invite.overlay_name.clone(), grant };
+    daemon.restart(&credentials, Some((inviter, invite.addresses)), store).await?;
     joined(&daemon, inviter, Some(address), started).await
 }
 
 /// A former member joins again with a new key and an empty store. Its unsent writes go to a file.
 async fn rejoin(
     daemon: &Arc<engine::State>,
-    papers: &Papers,
+    credentials: &Credentials,
     invite: Invite,
     within: Duration,
     started: Instant,
 ) -> Answered<JoinReply> {
     let key = Keypair::from_secret(clock::entropy());
-    let own_writes = OwnWrites::read(&*daemon.engine().await?, daemon.home().dir()).await?;
+    let own_writes = OwnWrites::read(&*daemon.engine().await?, daemon.data_dir().path()).await?;
     let Redeemed { grant, inviter, address } = ask(&key, &invite, within).await?;
     own_writes.save()?;
     // Before the new grant is stored: after a crash in between, a member would send the old store's writes.
-    daemon.home().set_databases_aside()?;
-    daemon.home().change_key(&key)?;
-    let papers = Papers { name: papers.name.clone(), grant };
-    daemon.restart(&papers, Some((inviter, invite.addresses)), ExistingStore::Keep).await?;
+    daemon.data_dir().set_databases_aside()?;
+    daemon.data_dir().change_key(&key)?;
+    let credentials = Credentials { name: credentials.name.clone(), grant };
+    daemon.restart(&credentials, Some((inviter, invite.addresses)), ExistingStore::Keep).await?;
     let Reply(reply) = joined(daemon, inviter, Some(address), started).await?;
     let unsent = own_writes.keep_unsent(&*daemon.engine().await?).await?;
     Ok(Reply(JoinReply { unsent, ..reply }))
@@ -213,7 +217,7 @@ async fn refuse_keys(daemon: &engine::State, leave_keys: bool) -> Result<(), Fai
     match seen(daemon).await?.keys {
         0 => Ok(()),
         _ if leave_keys => Ok(()),
-        keys => Err(has_keys(daemon.home(), keys as usize)),
+        keys => Err(has_keys(daemon.data_dir(), keys as usize)),
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
         id: engine.id(),
         generation: engine.generation(),
         overlay: overlay(&engine),
-        role: engine.papers().map(|_| engine.authorizer().grant().role()),
+        role: engine.credentials().map(|_| engine.authorizer().grant().role()),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
@@ -85,12 +85,12 @@ pub(crate) async fn status(State(daemon): Daemon) -> Answered<Status> {
         reach: report.reachability(),
         door: engine.kad_gateway().map(crate::net::kad::Door::status),
         socket: daemon.registration().socket(),
-        data: daemon.home().dir().to_owned(),
+        data: daemon.data_dir().path().to_owned(),
     }))
 }
 
 pub(crate) fn overlay(engine: &Engine) -> Option<Overlay> {
-    engine.papers().map(|p| Overlay { name: p.name.clone(), id: p.overlay() })
+    engine.credentials().map(|p| Overlay { name: p.name.clone(), id: p.overlay() })
 }
 
 /// What a status takes from the node, in one look.
@@ -456,7 +456,7 @@ const TOKEN_BYTES_MAX: usize = 64;
 pub(crate) fn token(dots: &[Dot]) -> Token {
     let named =
         dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
-    Token(crate::store::home::hex(&chinwag_base::codec::encode(&named)))
+    Token(crate::store::data_dir::hex(&chinwag_base::codec::encode(&named)))
 }
 
 /// What a token names: a replica and its first and last dot.
@@ -465,7 +465,7 @@ type Named = (ReplicaId, u64, u64);
 /// What a token, or several with commas between them, names.
 fn named_by(tokens: &Token) -> Result<Vec<Named>, Failure> {
     let named = |token: &str| {
-        let bytes = crate::store::home::unhex(token)?;
+        let bytes = crate::store::data_dir::unhex(token)?;
         let named = chinwag_base::codec::decode::<TOKEN_BYTES_MAX, Option<Named>>(&bytes).ok()?;
         let is_sound = |(_, first, last): &Named| *first <= *last && last - first <= BATCH_OPS_MAX as u64;
         named.is_none_or(|named| is_sound(&named)).then_some(named)

@@ -145,7 +145,7 @@ pub(crate) async fn keep(shared: Arc<State>) {
 
 /// Whether the newest snapshot is a day old. One from the future was taken while the clock was wrong.
 fn is_due(shared: &State, now: WallTime) -> bool {
-    let newest = list(shared.home().dir()).ok().and_then(|all| Some(all.first()?.at));
+    let newest = list(shared.data_dir().path()).ok().and_then(|all| Some(all.first()?.at));
     newest.is_none_or(|at| at.unix_ms().abs_diff(now.unix_ms()) >= EVERY.as_millis() as u64)
 }
 
@@ -155,7 +155,7 @@ fn is_due(shared: &State, now: WallTime) -> bool {
 /// `storage` if the disk has too little space or refuses. Nothing is left behind then.
 pub(crate) async fn take(shared: &State) -> Result<SnapshotTaken, Failure> {
     let _alone = shared.locks().snapshot.lock().await;
-    let dir = shared.home().dir().join(DIR);
+    let dir = shared.data_dir().path().join(DIR);
     let unfinished = dir.join(UNFINISHED);
     let taken = write(shared, &dir, &unfinished).await;
     // It has been renamed, or is of no use.
@@ -205,7 +205,7 @@ async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<Snapshot
     }
     let file = lines.into_inner().map_err(|error| failed(error.into_error()))?;
     let (dir, unfinished) = (dir.to_owned(), unfinished.to_owned());
-    let data = shared.home().dir().to_owned();
+    let data = shared.data_dir().path().to_owned();
     let finished = tokio::task::spawn_blocking(move || {
         file.sync_all()?;
         let before = list(&data)?;

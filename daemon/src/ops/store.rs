@@ -17,14 +17,14 @@ pub(crate) async fn check(State(daemon): Daemon, uri: Uri) -> Answered<Check> {
     let engine = daemon.engine().await?;
     let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
     let records = engine.records().reader();
-    let (name, home) = (daemon.name().to_string(), daemon.home().dir().to_owned());
-    let path = daemon.home().store_path();
+    let (name, data_dir) = (daemon.name().to_string(), daemon.data_dir().path().to_owned());
+    let path = daemon.data_dir().store_path();
     let checked = tokio::task::spawn_blocking(move || {
         // To the end, whether or not the client still waits.
         let _alone = alone;
         let examined = snapshot.examine(&path)?;
         let records = records.examine(query.blobs);
-        Ok::<_, Failure>(check_running(name, &home, examined, records, live))
+        Ok::<_, Failure>(check_running(name, &data_dir, examined, records, live))
     });
     let checked = checked.await;
     Ok(Reply(

@@ -4,7 +4,7 @@
 //! invite is in its environment: all users of a machine can read a command line, but not an environment.
 
 use crate::config::DaemonArgs;
-use crate::store::home;
+use crate::store::data_dir;
 use chinwag_api::{Failure, Kind};
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -32,7 +32,7 @@ impl Launch {
     /// # Errors
     /// If the program is not found, or a path is relative and the working directory is gone.
     pub(crate) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
-        let data = flags.data.clone().map_or_else(home::default_dir, Ok)?;
+        let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
         Launch::resolve(flags, &data).map_err(|e| {
             Failure::new(Kind::Permission, "cannot find this program or the working directory")
                 .because(e.to_string())

@@ -17,7 +17,7 @@ use crate::handle::{Daemon, Handle};
 use crate::ops::join::has_overlay;
 use crate::process::launch::Launch;
 use crate::process::reload::Reload;
-use crate::store::home::{Home, Papers};
+use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
@@ -55,10 +55,10 @@ pub fn found(
     data: &Path,
     name: OverlayName,
     keeps_root: bool,
-) -> Result<(Papers, NodeId, RootCode), Failure> {
-    let home = Home::open(data)?;
-    let (papers, root) = home.found(name, keeps_root, clock::entropy)?;
-    Ok((papers, home.keypair(clock::entropy)?.id(), root))
+) -> Result<(Credentials, NodeId, RootCode), Failure> {
+    let data_dir = DataDir::open(data)?;
+    let (credentials, root) = data_dir.init_overlay(name, keeps_root, clock::entropy)?;
+    Ok((credentials, data_dir.keypair(clock::entropy)?.id(), root))
 }
 
 /// The name that a daemon will have when it starts on the home `data`. A name given here is stored for it.
@@ -67,7 +67,7 @@ pub fn found(
 /// If a daemon runs there, or its `config.toml` is wrong.
 pub fn name_at(data: &Path, given: Option<Name>) -> Result<Name, Failure> {
     if let Some(name) = &given {
-        Home::open(data)?.remember_name(name);
+        DataDir::open(data)?.save_name(name);
     }
     let args = DaemonArgs { data: Some(data.to_owned()), name: given, ..DaemonArgs::default() };
     Config::from_args(&args).map(|(config, _)| config.name)
@@ -171,7 +171,7 @@ async fn serve(
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
     if let Some(name) = &args.name {
-        daemon.remember_name(name);
+        daemon.save_name(name);
     }
     announce(&daemon).await;
     let stopped = tokio::select! {
@@ -233,7 +233,7 @@ async fn hang_ups(
 /// Logs that the daemon runs, and the command to go on with.
 async fn announce(daemon: &Handle) {
     let overlay = daemon.overlay().await.ok().flatten();
-    let overlay = overlay.map_or_else(|| "none".to_owned(), |papers| papers.name.to_string());
+    let overlay = overlay.map_or_else(|| "none".to_owned(), |credentials| credentials.name.to_string());
     let next = if overlay == "none" { "chinwag init NAME, or chinwag join TOKEN" } else { "chinwag status" };
     daemon.log().emit(
         LogEvent::new(Level::Info, "daemon.started")
@@ -328,7 +328,7 @@ fn running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
         {
             return Ok(Some(entry));
         }
-        match Home::open(data) {
+        match DataDir::open(data) {
             Ok(_) => return Ok(None),
             Err(taken) if taken.kind == Kind::Taken && Instant::now() < by => {}
             Err(failure) => return Err(failure),
@@ -354,15 +354,17 @@ fn keep(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result<(), Failure
         let why = format!("a daemon named {name} needs a data directory of its own");
         return Err(refused(why).hint(format!("chinwag up -d --name {name} --data DIR")));
     }
-    let papers = Home::peek(&config.data).papers()?;
-    match (&config.init, &config.join, &papers) {
+    let credentials = DataDir::read_only(&config.data).credentials()?;
+    match (&config.init, &config.join, &credentials) {
         (Some(overlay), _, None) => {
             return Err(refused(format!("it does not belong to {overlay} yet"))
                 .hint(format!("chinwag init {overlay}")));
         }
-        (Some(overlay), _, Some(papers)) if papers.name != *overlay => return Err(has_overlay(papers)),
-        (_, Some(JoinBy::Invite(invite)), Some(papers)) if !invite.is_to(papers.overlay()) => {
-            return Err(has_overlay(papers));
+        (Some(overlay), _, Some(credentials)) if credentials.name != *overlay => {
+            return Err(has_overlay(credentials));
+        }
+        (_, Some(JoinBy::Invite(invite)), Some(credentials)) if !invite.is_to(credentials.overlay()) => {
+            return Err(has_overlay(credentials));
         }
         (_, Some(_), None) => {
             return Err(refused("it has not joined an overlay yet".into()).hint("chinwag join TOKEN"));
@@ -395,7 +397,7 @@ fn keep(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result<(), Failure
 /// # Errors
 /// If it was to join, and is a former member: `--join` gives it no new key.
 fn report_running(config: &Config, entry: &Entry, how: &str) -> Result<(), Failure> {
-    let excluded = stored_exclusion(&Home::peek(&config.data));
+    let excluded = stored_exclusion(&DataDir::read_only(&config.data));
     if let Some(why) = excluded.clone().filter(|_| config.join.is_some()) {
         return Err(why.because(format!(
             "{} {how} (pid {}), but --join does not admit it again",

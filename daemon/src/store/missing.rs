@@ -3,7 +3,7 @@
 //! A start creates a missing database, and a running daemon keeps writing to a deleted one. Without these checks, both would
 //! look like a daemon that never had the data.
 
-use crate::store::home::Home;
+use crate::store::data_dir::DataDir;
 use crate::store::state::journal_path;
 use std::path::{Path, PathBuf};
 
@@ -16,11 +16,11 @@ fn is_lost(path: &Path) -> bool {
 }
 
 /// The files that an earlier start has made and that are lost, each with the consequence. To be called before they are opened.
-pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static str)> {
-    let (store, records) = (home.store_path(), home.records_path());
+pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
+    let (store, records) = (data_dir.store_path(), data_dir.records_path());
     let journal = journal_path(&store);
     let has_store = !is_lost(&store);
-    let had_store = has_store || journal.exists() || is_member && home.last_port().is_some();
+    let had_store = has_store || journal.exists() || is_member && data_dir.last_port().is_some();
     let mut lost = Vec::new();
     if had_store && !has_store {
         lost.push((
@@ -35,38 +35,38 @@ pub(crate) fn at_start(home: &Home, is_member: bool) -> Vec<(PathBuf, &'static s
     if had_store && is_lost(&records) {
         lost.push((records, "the DHT records of this node are gone; their other owners send them again"));
     }
-    if !is_member && home.members_path().exists() {
+    if !is_member && data_dir.members_path().exists() {
         let why =
             "this daemon was a member of an overlay, and now runs alone; restore the file, or join again";
-        lost.push((home.dir().join("overlay.toml"), why));
+        lost.push((data_dir.path().join("overlay.toml"), why));
     }
     lost
 }
 
 /// The first file that a running daemon needs for its next start and that has been deleted or emptied: a message, and a hint.
-pub(crate) fn while_running(home: &Home, is_member: bool) -> Option<(String, &'static str)> {
+pub(crate) fn while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";
     let trouble =
         |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));
-    if home.is_deleted() {
+    if data_dir.is_deleted() {
         return trouble("the data directory was deleted", "the keys and the membership are lost", EXPORT);
     }
     let files = [
-        (home.store_path(), "the keys are lost here", EXPORT),
+        (data_dir.store_path(), "the keys are lost here", EXPORT),
         (
-            home.records_path(),
+            data_dir.records_path(),
             "the DHT records are lost here",
             "chinwag restart    fetches them from their other owners",
         ),
-        (home.dir().join("identity.key"), "this node's identity is lost", RESTORE),
+        (data_dir.path().join("identity.key"), "this node's identity is lost", RESTORE),
     ];
-    let papers = [
-        (home.dir().join("overlay.toml"), "the membership is lost", RESTORE),
-        (home.members_path(), "the members and evictions are lost here", RESTORE),
+    let credentials = [
+        (data_dir.path().join("overlay.toml"), "the membership is lost", RESTORE),
+        (data_dir.members_path(), "the members and evictions are lost here", RESTORE),
     ];
-    let papers = papers.into_iter().filter(|_| is_member);
-    let (path, lost, hint) = files.into_iter().chain(papers).find(|(path, ..)| is_lost(path))?;
+    let credentials = credentials.into_iter().filter(|_| is_member);
+    let (path, lost, hint) = files.into_iter().chain(credentials).find(|(path, ..)| is_lost(path))?;
     trouble(&format!("{} was deleted or emptied", path.display()), lost, hint)
 }
 
@@ -78,21 +78,21 @@ mod tests {
     const FILES: [&str; 6] =
         ["store.redb", "store.journal", "records.redb", "identity.key", "overlay.toml", "members"];
 
-    fn home() -> (tempfile::TempDir, Home) {
+    fn data_dir() -> (tempfile::TempDir, DataDir) {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        assert_eq!(at_start(&home, true), [], "a first start misses nothing");
-        FILES.iter().for_each(|file| fs::write(home.dir().join(file), "content").unwrap());
-        assert_eq!((at_start(&home, true), while_running(&home, true)), (vec![], None));
-        (dir, home)
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        assert_eq!(at_start(&data_dir, true), [], "a first start misses nothing");
+        FILES.iter().for_each(|file| fs::write(data_dir.path().join(file), "content").unwrap());
+        assert_eq!((at_start(&data_dir, true), while_running(&data_dir, true)), (vec![], None));
+        (dir, data_dir)
     }
 
     #[test]
     fn a_start_names_each_lost_database() {
         for file in &FILES[..3] {
-            let (_dir, home) = home();
-            let path = home.dir().join(file);
-            let named = || at_start(&home, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
+            let (_dir, data_dir) = data_dir();
+            let path = data_dir.path().join(file);
+            let named = || at_start(&data_dir, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
             fs::write(&path, "").unwrap();
             assert_eq!(named().contains(&path), file.ends_with(".redb"), "{file} is empty");
             fs::remove_file(&path).unwrap();
@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn a_former_member_without_its_grant_is_not_taken_for_a_new_daemon() {
-        let (_dir, home) = home();
-        let [(path, _)] = &at_start(&home, false)[..] else { panic!("one file") };
+        let (_dir, data_dir) = data_dir();
+        let [(path, _)] = &at_start(&data_dir, false)[..] else { panic!("one file") };
         assert!(path.ends_with("overlay.toml"));
     }
 
@@ -111,11 +111,11 @@ mod tests {
     #[test]
     fn a_running_daemon_names_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {
-            let (_dir, home) = home();
-            let is_named = || while_running(&home, true).unwrap().0.contains(file);
-            fs::write(home.dir().join(file), "").unwrap();
+            let (_dir, data_dir) = data_dir();
+            let is_named = || while_running(&data_dir, true).unwrap().0.contains(file);
+            fs::write(data_dir.path().join(file), "").unwrap();
             assert!(is_named(), "{file} is empty");
-            fs::remove_file(home.dir().join(file)).unwrap();
+            fs::remove_file(data_dir.path().join(file)).unwrap();
             assert!(is_named(), "{file} is deleted");
         }
     }

@@ -66,7 +66,7 @@ pub(crate) async fn run(shared: Arc<State>) {
     let instance: String = (0..16).map(|_| format!("{:02x}", rand::random::<u8>())).collect();
     loop {
         let engine = shared.engine().await.ok();
-        let engine = engine.filter(|engine| engine.papers().is_some() && !engine.has_stopped());
+        let engine = engine.filter(|engine| engine.credentials().is_some() && !engine.has_stopped());
         if let Some(engine) = engine
             && !link::by_ip(&addresses.borrow_and_update()).is_empty()
         {
@@ -98,8 +98,8 @@ struct Seeker<'a> {
 
 impl<'a> Seeker<'a> {
     fn new(shared: &'a State, engine: &'a Engine, instance: String) -> Self {
-        let papers = engine.papers().expect("papers, because only then members are looked for");
-        let service = Service::of(papers.overlay());
+        let credentials = engine.credentials().expect("papers, because only then members are looked for");
+        let service = Service::of(credentials.overlay());
         let now = Instant::now();
         *lock(shared.lan()) = Lan { service: Some(service.name()), ..Lan::default() };
         Seeker {

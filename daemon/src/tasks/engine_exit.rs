@@ -23,7 +23,7 @@ pub(super) async fn watch(state: Arc<State>) {
         }
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
             // `Handle::stopped` reports a marker that couldn't be written.
-            let _ = state.home().mark_superseded();
+            let _ = state.data_dir().mark_superseded();
         }
         return state.stop(reason);
     }

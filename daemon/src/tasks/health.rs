@@ -23,7 +23,7 @@ pub(super) async fn check(state: Arc<State>) {
     loop {
         check_free_space(&state).await;
         if let Ok(engine) = state.engine().await {
-            let is_member = engine.papers().is_some();
+            let is_member = engine.credentials().is_some();
             check_files(&state, is_member);
             if is_member {
                 check_sockets(&state, &mut unbound_since);
@@ -63,7 +63,7 @@ fn is_clock_off(state: &State) -> bool {
 }
 
 async fn check_free_space(state: &State) {
-    let (problems, dir) = (state.reported(), state.home().dir().to_owned());
+    let (problems, dir) = (state.reported(), state.data_dir().path().to_owned());
     problems.disk_probe().begin(DISK_LOOK_STUCK_MS);
     // No timeout: on a hung disk each further call would block one more thread.
     let free =
@@ -73,7 +73,7 @@ async fn check_free_space(state: &State) {
 }
 
 fn check_files(state: &State, is_member: bool) {
-    let deleted = missing::while_running(state.home(), is_member);
+    let deleted = missing::while_running(state.data_dir(), is_member);
     let problem = deleted.map(|(message, hint)| Problem::new(ProblemKind::Deleted, message, hint));
     state.reported().set(ProblemKind::Deleted, problem);
 }

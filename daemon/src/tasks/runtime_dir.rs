@@ -30,10 +30,10 @@ pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
         // Listing reads files and connects to sockets.
         let listing = tokio::task::spawn_blocking(move || runtime.list()).await;
         if let (Ok(Ok(listing)), Ok(engine)) = (listing, state.engine().await)
-            && let Some(papers) = engine.papers()
+            && let Some(credentials) = engine.credentials()
         {
             for entry in listing.live {
-                if entry.overlay == Some(papers.overlay()) && entry.id != engine.id() {
+                if entry.overlay == Some(credentials.overlay()) && entry.id != engine.id() {
                     engine.seed(entry.id, entry.addresses);
                 }
             }

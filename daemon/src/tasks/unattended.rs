@@ -13,7 +13,7 @@ use crate::events::LogEvent;
 use crate::http;
 use crate::net::transport::identify;
 use crate::ops::join::has_overlay;
-use crate::store::home::{Home, Papers, replace};
+use crate::store::data_dir::{Credentials, DataDir, replace};
 use crate::store::state::Offer;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
@@ -47,7 +47,7 @@ const FIND_EVERY_MAX: Duration = Duration::from_secs(300);
 ///
 /// # Errors
 /// A usage error, after which a service is not restarted, if the home has left its overlay and one of these flags is set.
-pub(crate) fn check_not_left(home: &Home, config: &Config) -> Result<(), Failure> {
+pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let undone = match (&config.init, &config.join) {
         (Some(name), _) => format!("--init would found a new overlay that is also named {name}"),
         (_, Some(JoinBy::File(path))) if !config.leave_on_terminate => {
@@ -55,7 +55,7 @@ pub(crate) fn check_not_left(home: &Home, config: &Config) -> Result<(), Failure
         }
         _ => return Ok(()),
     };
-    let (None, Some(archive)) = (home.papers()?, home.find_archive()) else { return Ok(()) };
+    let (None, Some(archive)) = (data_dir.credentials()?, data_dir.find_archive()) else { return Ok(()) };
     Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
         .because(undone)
         .hint(format!("if that is meant, move {} out of the data directory", archive.display())))
@@ -65,11 +65,11 @@ pub(crate) fn check_not_left(home: &Home, config: &Config) -> Result<(), Failure
 ///
 /// # Errors
 /// If the home belongs to another overlay, or the disk refuses.
-pub(crate) fn found(home: &Home, name: &OverlayName) -> Result<(), Failure> {
-    match home.papers()? {
-        None => home.found(name.clone(), true, clock::entropy).map(|_| ()),
-        Some(papers) if papers.name == *name => Ok(()),
-        Some(papers) => Err(has_overlay(&papers)),
+pub(crate) fn found(data_dir: &DataDir, name: &OverlayName) -> Result<(), Failure> {
+    match data_dir.credentials()? {
+        None => data_dir.init_overlay(name.clone(), true, clock::entropy).map(|_| ()),
+        Some(credentials) if credentials.name == *name => Ok(()),
+        Some(credentials) => Err(has_overlay(&credentials)),
     }
 }
 
@@ -165,10 +165,10 @@ impl Follower {
     }
 
     async fn look(&mut self, engine: &Engine, problems: &Problems, log: &EventSink) {
-        let Some(papers) = engine.papers() else { return };
+        let Some(credentials) = engine.credentials() else { return };
         if let Some(text) = self.changed() {
             (self.again, self.pause, self.inviter) = (Instant::now(), FOLLOW_EVERY, None);
-            let usable = usable(&text, papers);
+            let usable = usable(&text, credentials);
             match &usable {
                 Ok(_) => problems.clear(ProblemKind::Join),
                 Err(failure) => {
@@ -215,20 +215,20 @@ impl Follower {
 }
 
 /// The invite in `text`, if a member with these papers can use it.
-fn usable(text: &str, papers: &Papers) -> Result<Invite, Failure> {
+fn usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure> {
     let invite = parse_invite(text)?;
-    if invite.is_to(papers.overlay()) {
+    if invite.is_to(credentials.overlay()) {
         return Ok(invite);
     }
     // Two overlays may have one name.
-    let other = if invite.overlay_name == papers.name {
+    let other = if invite.overlay_name == credentials.name {
         "another overlay of that name"
     } else {
         invite.overlay_name.as_str()
     };
     Err(Failure::new(
         Kind::HasOverlay,
-        format!("this daemon belongs to overlay {}, and the invite is to {other}", papers.name),
+        format!("this daemon belongs to overlay {}, and the invite is to {other}", credentials.name),
     )
     .hint("a daemon of its own for each overlay: --data DIR"))
 }
@@ -249,33 +249,33 @@ mod tests {
     #[test]
     fn an_overlay_is_founded_once() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
+        let data_dir = DataDir::open(dir.path()).unwrap();
         let (name, other) = ("home".parse().unwrap(), "other".parse().unwrap());
-        found(&home, &name).unwrap();
-        let papers = home.papers().unwrap().unwrap();
-        found(&home, &name).unwrap();
-        assert_eq!(home.papers().unwrap(), Some(papers), "the second start changes nothing");
-        let refused = found(&home, &other).unwrap_err();
+        found(&data_dir, &name).unwrap();
+        let credentials = data_dir.credentials().unwrap().unwrap();
+        found(&data_dir, &name).unwrap();
+        assert_eq!(data_dir.credentials().unwrap(), Some(credentials), "the second start changes nothing");
+        let refused = found(&data_dir, &other).unwrap_err();
         assert_eq!(refused.kind, Kind::HasOverlay);
     }
 
     #[test]
     fn a_restart_does_not_undo_a_leave() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
+        let data_dir = DataDir::open(dir.path()).unwrap();
         let name: OverlayName = "home".parse().unwrap();
         let plain = Config::new(dir.path(), "ada".parse().unwrap());
         let founds = Config { init: Some(name.clone()), ..plain.clone() };
         let joins = Config { join: Some(JoinBy::File("invite".into())), ..plain.clone() };
         let transient = Config { leave_on_terminate: true, ..joins.clone() };
         let starts =
-            || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&home, config).is_ok());
+            || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&data_dir, config).is_ok());
         assert_eq!(starts(), [true; 4]);
 
-        found(&home, &name).unwrap();
-        home.archive(home.identity().unwrap().unwrap().id()).unwrap();
+        found(&data_dir, &name).unwrap();
+        data_dir.archive(data_dir.identity().unwrap().unwrap().id()).unwrap();
         assert_eq!(starts(), [true, false, false, true]);
-        found(&home, &name).unwrap();
+        found(&data_dir, &name).unwrap();
         assert_eq!(starts(), [true; 4], "it is a member again");
     }
 

@@ -588,7 +588,7 @@ mod daemon {
             [&NOW.unix_ms().to_be_bytes()[..], &[peer.len() as u8], &peer, &[4, 10, 0, 0, 1], b"a blob"]
                 .concat();
         choose("rows", "guest", 4, &guest);
-        let papers = fuzzing::Papers { name: "home".parse().expect("a name"), grant };
+        let papers = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };
         choose("rows", "papers", 5, fuzzing::papers_text(&papers).as_bytes());
 
         let text = "name = 'ada'\nlisten = ['[::1]:0', '/ip4/127.0.0.1/tcp/7171']\nopen = ['127.0.0.1']\n\

@@ -34,9 +34,9 @@ fuzz_target!(|bytes: &[u8]| {
         // New types are added at the end, so that the corpus keeps its meaning.
         6 => again(&row, fuzzing::cell_row),
         _ => {
-            if let Some(papers) = text(bytes).and_then(|text| fuzzing::papers(text).ok()) {
+            if let Some(papers) = text(bytes).and_then(|text| fuzzing::credentials(text).ok()) {
                 let written = fuzzing::papers_text(&papers);
-                assert_eq!(fuzzing::papers(&written), Ok(papers));
+                assert_eq!(fuzzing::credentials(&written), Ok(papers));
             }
             // A random row has a valid checksum once in four thousand million times.
             let _ = fuzzing::log_row(bytes);

@@ -9,7 +9,7 @@ pub use line::{Style, line};
 
 use crate::config::{LogFormat, Logging};
 use crate::events::backlog;
-use crate::store::home::Home;
+use crate::store::data_dir::DataDir;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
@@ -42,7 +42,7 @@ const OLD_FILES_MAX: u32 = 3;
 /// # Errors
 /// If their file can't be read.
 pub fn kept_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
-    backlog::read(&Home::peek(data).events_path())
+    backlog::read(&DataDir::read_only(data).events_path())
 }
 
 /// Writes the lines that still wait when it is dropped.

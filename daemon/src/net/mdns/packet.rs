@@ -26,7 +26,7 @@ impl Service {
     /// The overlay's name on the network: computed from the overlay's id, which cannot be computed from it.
     pub(crate) fn of(overlay: OverlayId) -> Self {
         let fingerprint = Digest::of("chinwag lan 1", overlay.as_bytes()).to_bytes();
-        let name = format!("_p2p-{}._udp.local", crate::store::home::hex(&fingerprint));
+        let name = format!("_p2p-{}._udp.local", crate::store::data_dir::hex(&fingerprint));
         Service(Name::new_unchecked(&name).into_owned())
     }
 

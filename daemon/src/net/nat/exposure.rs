@@ -248,16 +248,16 @@ mod tests {
 
     #[test]
     fn sightings_give_the_address_and_the_kind_of_router() {
-        let [home, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
+        let [data_dir, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
         let tcp = Address { transport: Transport::Tcp, ..one };
         for (sightings, seen, kind) in [
             (&[][..], &[][..], ReachKind::Local),
             (&[quic("10.0.0.1:7171"), quic("203.0.113.9:0")], &[], ReachKind::Local),
-            (&[home], &[home], ReachKind::EasyNat),
+            (&[data_dir], &[data_dir], ReachKind::EasyNat),
             (&[one, one], &[one], ReachKind::EasyNat),
             (&[one], &[one], ReachKind::HardNat),
-            (&[one, two], &[home], ReachKind::HardNat),
-            (&[tcp], &[home], ReachKind::NoUdp),
+            (&[one, two], &[data_dir], ReachKind::HardNat),
+            (&[tcp], &[data_dir], ReachKind::NoUdp),
         ] {
             let exposure = seen_at(sightings);
             assert_eq!((&exposure.seen[..], exposure.kind()), (seen, kind), "{sightings:?}");

@@ -70,7 +70,7 @@ const ARCHIVED: [&str; 11] = [
 
 /// A data directory, locked by this process.
 #[derive(Debug)]
-pub struct Home {
+pub struct DataDir {
     dir: PathBuf,
     /// The system releases the lock when the process ends, even after a crash.
     lock: Mutex<Option<File>>,
@@ -78,14 +78,14 @@ pub struct Home {
 
 /// A node's membership papers: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Papers {
+pub struct Credentials {
     /// The overlay's name on this node.
     pub name: OverlayName,
     /// This node's grant. It contains the overlay's id.
     pub grant: Grant,
 }
 
-impl Papers {
+impl Credentials {
     /// The overlay.
     pub fn overlay(&self) -> OverlayId {
         self.grant.overlay()
@@ -112,7 +112,7 @@ impl Papers {
         if grant.overlay().to_string() != file.id {
             return Err("the grant is for another overlay than the one named".into());
         }
-        Ok(Papers { name: file.name, grant })
+        Ok(Credentials { name: file.name, grant })
     }
 }
 
@@ -191,7 +191,7 @@ pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
 
 /// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
-    Home::peek(dir).papers().ok().flatten().map(|papers| papers.name)
+    DataDir::read_only(dir).credentials().ok().flatten().map(|credentials| credentials.name)
 }
 
 /// The root key of the overlay to which the data directory `dir` belongs.
@@ -199,16 +199,16 @@ pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
 /// # Errors
 /// If it isn't there, or can't be read.
 pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
-    let home = Home::peek(dir);
-    let papers = home
-        .papers()?
+    let data_dir = DataDir::read_only(dir);
+    let credentials = data_dir
+        .credentials()?
         .ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))?;
-    let root = home.root()?.filter(|root| OverlayId::of_root(&root.id()) == papers.overlay());
+    let root = data_dir.root()?.filter(|root| OverlayId::of_root(&root.id()) == credentials.overlay());
     let root = root.ok_or_else(|| {
-        Failure::new(Kind::NotFound, format!("the root key of {} is not on this machine", papers.name))
+        Failure::new(Kind::NotFound, format!("the root key of {} is not on this machine", credentials.name))
             .because("`chinwag init` has shown its code, and has kept it only with --keep-root")
     })?;
-    Ok((papers.name, RootCode(root)))
+    Ok((credentials.name, RootCode(root)))
 }
 
 /// Deletes the root key from the data directory `dir`.
@@ -216,7 +216,7 @@ pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
 /// # Errors
 /// If the disk refuses.
 pub fn remove_root(dir: &Path) -> Result<(), Failure> {
-    Home::peek(dir).remove("root.key")
+    DataDir::read_only(dir).remove("root.key")
 }
 
 /// The default node name: the first label of the host name.
@@ -234,7 +234,7 @@ pub fn default_name() -> Name {
     word.parse().unwrap_or_else(|_| "node".parse().expect("a name, because it is one plain word"))
 }
 
-impl Home {
+impl DataDir {
     /// Opens and locks `dir`. Creates it with mode 0700 if it is missing.
     ///
     /// # Errors
@@ -268,12 +268,12 @@ impl Home {
         }
         // The pid is only for the message above, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
-        Ok(Home { dir, lock: Mutex::new(Some(lock)) })
+        Ok(DataDir { dir, lock: Mutex::new(Some(lock)) })
     }
 
     /// Opens `dir` read-only: creates no files and doesn't lock it.
-    pub(crate) fn peek(dir: &Path) -> Self {
-        Home { dir: dir.to_owned(), lock: Mutex::new(None) }
+    pub(crate) fn read_only(dir: &Path) -> Self {
+        DataDir { dir: dir.to_owned(), lock: Mutex::new(None) }
     }
 
     /// The node's key, if there is one.
@@ -293,7 +293,7 @@ impl Home {
     }
 
     /// The open door's key, if the door was ever opened.
-    pub(crate) fn door_identity(&self) -> Result<Option<Keypair>, Failure> {
+    pub(crate) fn gateway_identity(&self) -> Result<Option<Keypair>, Failure> {
         self.read_key("door.key")
     }
 
@@ -309,7 +309,7 @@ impl Home {
     }
 
     /// The directory.
-    pub fn dir(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.dir
     }
 
@@ -323,15 +323,15 @@ impl Home {
     ///
     /// # Errors
     /// If a file can't be written or renamed. The store keeps its name then, and there are no papers.
-    pub(crate) fn keep_without_store(&self, papers: &Papers) -> Result<(), Failure> {
-        self.keep(papers)?;
+    pub(crate) fn save_credentials_without_store(&self, credentials: &Credentials) -> Result<(), Failure> {
+        self.save_credentials(credentials)?;
         self.rename_store(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
             self.remove_papers()?;
             Err(failure)
         })
     }
 
-    /// Reverses [`Home::keep_without_store`]. The papers go first: with them, the next start would send the old store's
+    /// Reverses [`DataDir::save_credentials_without_store`]. The papers go first: with them, the next start would send the old store's
     /// values to all members.
     ///
     /// # Errors
@@ -405,12 +405,12 @@ impl Home {
         self.dir.join("events.jsonl")
     }
 
-    /// The directory to which [`Home::archive`] moves the data of the member `id`.
+    /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
     pub(crate) fn archive_path(&self, id: NodeId) -> PathBuf {
         self.dir.join(format!("{ARCHIVE_PREFIX}{}", crate::events::names::suffix(&id)))
     }
 
-    /// A directory that [`Home::archive`] has made, if there is one.
+    /// A directory that [`DataDir::archive`] has made, if there is one.
     pub(crate) fn find_archive(&self) -> Option<PathBuf> {
         let mut entries = fs::read_dir(&self.dir).ok()?.filter_map(Result::ok);
         let archive = entries.find(|entry| entry.file_name().to_string_lossy().starts_with(ARCHIVE_PREFIX));
@@ -466,7 +466,7 @@ impl Home {
     /// # Errors
     /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's home.
     pub fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
-        if self.identity()?.is_none() && self.papers()?.is_some() {
+        if self.identity()?.is_none() && self.credentials()?.is_some() {
             return Err(Failure::new(
                 Kind::Storage,
                 format!("{} is missing", self.dir.join("identity.key").display()),
@@ -476,7 +476,8 @@ impl Home {
         }
         let key = self.key("identity.key", entropy)?;
         // A crash came between writing a new key and its grant: the old key is still a member, or evicted.
-        if let Some(node) = self.papers()?.map(|papers| papers.grant.node()).filter(|node| *node != key.id())
+        if let Some(node) =
+            self.credentials()?.map(|credentials| credentials.grant.node()).filter(|node| *node != key.id())
             && let Some(old) = self.read_key(&format!("identity-{node}.key"))?
         {
             self.write_key("identity.key", &old)?;
@@ -488,8 +489,8 @@ impl Home {
     /// The open door's key, separate from the node's because strangers see it. The first call creates it from `entropy`.
     ///
     /// # Errors
-    /// As [`Home::keypair`].
-    pub(crate) fn door_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+    /// As [`DataDir::keypair`].
+    pub(crate) fn gateway_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         self.key("door.key", entropy)
     }
 
@@ -521,7 +522,7 @@ impl Home {
     ///
     /// # Errors
     /// If the file exists but is unreadable or damaged.
-    pub fn papers(&self) -> Result<Option<Papers>, Failure> {
+    pub fn credentials(&self) -> Result<Option<Credentials>, Failure> {
         let path = self.dir.join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
         if let Some(found) = papers_format(&text).filter(|found| *found != PAPERS_FORMAT) {
@@ -532,23 +533,23 @@ impl Home {
                 .because(why)
                 .hint("restore it from a backup, or remove it and join the overlay again")
         };
-        Papers::parse(&text).map(Some).map_err(damaged)
+        Credentials::parse(&text).map(Some).map_err(damaged)
     }
 
     /// Founds an overlay: creates its root key and signs an admin's grant for this node.
     ///
     /// # Errors
     /// If this node already belongs to an overlay, or a file can't be written.
-    pub fn found(
+    pub fn init_overlay(
         &self,
         name: OverlayName,
         keeps_root: bool,
         mut entropy: impl FnMut() -> [u8; 32],
-    ) -> Result<(Papers, RootCode), Failure> {
-        if let Some(papers) = self.papers()? {
+    ) -> Result<(Credentials, RootCode), Failure> {
+        if let Some(credentials) = self.credentials()? {
             return Err(Failure::new(
                 Kind::HasOverlay,
-                format!("this daemon already belongs to overlay {}", papers.name),
+                format!("this daemon already belongs to overlay {}", credentials.name),
             )
             .hint("found the new overlay in another directory: --data DIR"));
         }
@@ -564,21 +565,21 @@ impl Home {
             self.write_key("root.key", &root)?;
         }
         let grant = Grant::by_root(&root, key.id(), Role::Admin);
-        let papers = Papers { name, grant };
-        self.keep(&papers)?;
-        Ok((papers, RootCode(root)))
+        let credentials = Credentials { name, grant };
+        self.save_credentials(&credentials)?;
+        Ok((credentials, RootCode(root)))
     }
 
     /// Writes this node's papers.
     ///
     /// # Errors
     /// If the file can't be written.
-    pub fn keep(&self, papers: &Papers) -> Result<(), Failure> {
-        self.write("overlay.toml", papers.to_text().as_bytes())
+    pub fn save_credentials(&self, credentials: &Credentials) -> Result<(), Failure> {
+        self.write("overlay.toml", credentials.to_text().as_bytes())
     }
 
     /// Records that a newer process has this node's key. A start here would have a newer generation still, and stop that process
-    /// in turn, so [`Home::check_not_superseded`] refuses it.
+    /// in turn, so [`DataDir::check_not_superseded`] refuses it.
     ///
     /// # Errors
     /// If the key can't be read, or the file can't be written.
@@ -612,7 +613,7 @@ impl Home {
     }
 
     /// Stores the port for the next start. Without it other members make one failed dial, so errors are ignored.
-    pub(crate) fn remember_port(&self, port: u16) {
+    pub(crate) fn save_port(&self, port: u16) {
         if self.last_port() != Some(port) {
             let _ = self.write("port", port.to_string().as_bytes());
         }
@@ -624,7 +625,7 @@ impl Home {
     }
 
     /// Stores the name for starts without a flag. Errors are ignored: a disk that refuses this file refuses the store too.
-    pub(crate) fn remember_name(&self, name: &Name) {
+    pub(crate) fn save_name(&self, name: &Name) {
         if self.last_name().as_ref() != Some(name) {
             let _ = self.write("name", format!("{name}\n").as_bytes());
         }
@@ -723,16 +724,16 @@ mod tests {
     #[test]
     fn a_home_keeps_its_key_and_its_papers() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        assert_eq!(home.papers(), Ok(None));
-        let (papers, _) = home.found("home".parse().unwrap(), true, entropy()).unwrap();
-        let id = home.keypair(|| panic!("the key is there")).unwrap().id();
-        drop(home);
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        assert_eq!(data_dir.credentials(), Ok(None));
+        let (credentials, _) = data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+        let id = data_dir.keypair(|| panic!("the key is there")).unwrap().id();
+        drop(data_dir);
 
-        let home = Home::open(dir.path()).unwrap();
-        assert_eq!(home.papers(), Ok(Some(papers.clone())));
-        assert_eq!(papers.grant.verify(papers.overlay(), id), Ok(Role::Admin));
-        let again = home.found("other".parse().unwrap(), true, entropy()).unwrap_err();
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        assert_eq!(data_dir.credentials(), Ok(Some(credentials.clone())));
+        assert_eq!(credentials.grant.verify(credentials.overlay(), id), Ok(Role::Admin));
+        let again = data_dir.init_overlay("other".parse().unwrap(), true, entropy()).unwrap_err();
         assert!(again.to_string().contains("already belongs to overlay home"), "{again}");
         for file in ["identity.key", "root.key", "overlay.toml", "lock"] {
             let mode = fs::metadata(dir.path().join(file)).unwrap().permissions().mode() & 0o777;
@@ -743,39 +744,41 @@ mod tests {
     #[test]
     fn a_store_is_set_aside_only_with_papers_and_comes_back_without_them() {
         let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (papers, _) =
-            Home::open(other.path()).unwrap().found("home".parse().unwrap(), true, entropy()).unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        home.keep_without_store(&papers).unwrap_err();
-        assert_eq!(home.papers(), Ok(None), "there is no store to rename");
+        let (credentials, _) = DataDir::open(other.path())
+            .unwrap()
+            .init_overlay("home".parse().unwrap(), true, entropy())
+            .unwrap();
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        data_dir.save_credentials_without_store(&credentials).unwrap_err();
+        assert_eq!(data_dir.credentials(), Ok(None), "there is no store to rename");
 
-        fs::write(home.store_path(), "keys").unwrap();
-        let journal = journal_path(&home.store_path());
+        fs::write(data_dir.store_path(), "keys").unwrap();
+        let journal = journal_path(&data_dir.store_path());
         fs::write(&journal, "latest keys").unwrap();
         // A directory in the way of the temporary file stands for a full disk.
         let in_the_way = dir.path().join("overlay.toml.new");
         fs::create_dir(&in_the_way).unwrap();
-        home.keep_without_store(&papers).unwrap_err();
-        assert_eq!(fs::read_to_string(home.store_path()).unwrap(), "keys");
+        data_dir.save_credentials_without_store(&credentials).unwrap_err();
+        assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
         fs::remove_dir(&in_the_way).unwrap();
 
-        home.keep_without_store(&papers).unwrap();
-        assert!(!home.store_path().exists() && home.papers() == Ok(Some(papers)));
-        fs::write(home.store_path(), "the overlay's").unwrap();
+        data_dir.save_credentials_without_store(&credentials).unwrap();
+        assert!(!data_dir.store_path().exists() && data_dir.credentials() == Ok(Some(credentials)));
+        fs::write(data_dir.store_path(), "the overlay's").unwrap();
         fs::write(&journal, "the overlay's").unwrap();
-        home.restore_store().unwrap();
+        data_dir.restore_store().unwrap();
         assert_eq!(fs::read_to_string(&journal).unwrap(), "latest keys");
-        assert_eq!(home.papers(), Ok(None));
-        assert_eq!(fs::read_to_string(home.store_path()).unwrap(), "keys");
+        assert_eq!(data_dir.credentials(), Ok(None));
+        assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
     }
 
     #[test]
     fn the_lost_key_of_a_member_is_not_replaced() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        home.found("home".parse().unwrap(), true, entropy()).unwrap();
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
         fs::remove_file(dir.path().join("identity.key")).unwrap();
-        let error = home.keypair(|| [9; 32]).unwrap_err();
+        let error = data_dir.keypair(|| [9; 32]).unwrap_err();
         assert!(error.message.ends_with("identity.key is missing"), "{error}");
         assert!(!dir.path().join("identity.key").exists());
     }
@@ -783,9 +786,9 @@ mod tests {
     #[test]
     fn a_second_process_is_refused_with_the_pid_of_the_first() {
         let dir = tempfile::tempdir().unwrap();
-        let _home = Home::open(dir.path()).unwrap();
+        let _home = DataDir::open(dir.path()).unwrap();
         // A second open file has a lock of its own, as in a second process.
-        let error = Home::open(dir.path()).unwrap_err();
+        let error = DataDir::open(dir.path()).unwrap_err();
         assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
         assert_eq!(error.exit().code(), 4);
     }
@@ -793,10 +796,10 @@ mod tests {
     #[test]
     fn papers_of_another_format_are_not_called_damaged() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
+        let data_dir = DataDir::open(dir.path()).unwrap();
         for (text, says) in [("grant = \"00\"", "an older chinwagd"), ("format = 1000", "a newer chinwagd")] {
             fs::write(dir.path().join("overlay.toml"), text).unwrap();
-            let error = home.papers().unwrap_err();
+            let error = data_dir.credentials().unwrap_err();
             assert!(error.message.contains(says), "{error}");
         }
     }
@@ -804,35 +807,35 @@ mod tests {
     #[test]
     fn a_superseded_home_is_refused_until_it_has_another_key() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        home.keypair(|| [1; 32]).unwrap();
-        assert_eq!(home.check_not_superseded(), Ok(()));
-        home.mark_superseded().unwrap();
-        assert_eq!(home.check_not_superseded().unwrap_err().kind, Kind::Superseded);
-        home.change_key(&Keypair::from_secret([2; 32])).unwrap();
-        assert_eq!(home.check_not_superseded(), Ok(()));
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        data_dir.keypair(|| [1; 32]).unwrap();
+        assert_eq!(data_dir.check_not_superseded(), Ok(()));
+        data_dir.mark_superseded().unwrap();
+        assert_eq!(data_dir.check_not_superseded().unwrap_err().kind, Kind::Superseded);
+        data_dir.change_key(&Keypair::from_secret([2; 32])).unwrap();
+        assert_eq!(data_dir.check_not_superseded(), Ok(()));
     }
 
     #[test]
     fn damaged_files_are_reported_and_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::open(dir.path()).unwrap();
-        home.found("home".parse().unwrap(), true, entropy()).unwrap();
-        let papers = dir.path().join("overlay.toml");
+        let data_dir = DataDir::open(dir.path()).unwrap();
+        data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+        let credentials = dir.path().join("overlay.toml");
         for text in [
             "",
             "name = \"home\"",
             "nonsense",
             "format = 2\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
         ] {
-            fs::write(&papers, text).unwrap();
-            let error = home.papers().unwrap_err();
+            fs::write(&credentials, text).unwrap();
+            let error = data_dir.credentials().unwrap_err();
             assert!(error.to_string().contains("damaged"), "{error}");
-            assert_eq!(fs::read_to_string(&papers).unwrap(), text, "it is left as it was");
+            assert_eq!(fs::read_to_string(&credentials).unwrap(), text, "it is left as it was");
         }
         fs::write(dir.path().join("identity.key"), "zz").unwrap();
-        assert!(home.keypair(|| [1; 32]).unwrap_err().to_string().contains("not a key"));
+        assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("not a key"));
         fs::set_permissions(dir.path().join("identity.key"), fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(home.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
+        assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
     }
 }
