@@ -3,14 +3,13 @@
 //! Two machines that are both called `raspberrypi` are shown as `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with the end of
 //! their ids, in every table, log and event. Commands take that label, and also any part that means one member only.
 
+use crate::store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Characters of the id in a label. Of 58 kinds each, so chance does not give two bearers of one name the same.
-const SUFFIX_CHARS: usize = 4;
 /// The fewest characters that mean an id by one of its ends.
-const ID_PART_CHARS_MIN: usize = SUFFIX_CHARS;
+const ID_PART_CHARS_MIN: usize = ID_SUFFIX_CHARS;
 /// What all ids begin with.
 const ID_PREFIX: &str = "12D3KooW";
 /// Members that an error names.
@@ -51,15 +50,9 @@ impl Names {
         let Some(name) = self.of.get(id) else { return id.short() };
         match self.bearers.get(name).map_or(0, BTreeSet::len) {
             0 | 1 => name.to_string(),
-            _ => format!("{name}~{}", suffix(id)),
+            _ => format!("{name}~{}", id_suffix(id)),
         }
     }
-}
-
-/// The end of a node's id, by which its label ends where names clash.
-pub(crate) fn suffix(id: &NodeId) -> String {
-    let text = id.to_string();
-    text[text.len() - SUFFIX_CHARS..].to_owned()
 }
 
 /// Which of the members, given by id and label, `typed` means. A whole label, name or id comes before a part of one.
@@ -86,7 +79,7 @@ pub(crate) fn find(members: &[(NodeId, String)], typed: &str) -> Result<NodeId, 
     let mut found = [const { Vec::new() }; 3];
     for (id, label) in members {
         let name = label.split('~').next().unwrap_or(label);
-        let whole = format!("{name}~{}", suffix(id));
+        let whole = format!("{name}~{}", id_suffix(id));
         let text = id.to_string();
         let rank = match typed {
             _ if typed == whole || typed == text || typed == id.short() => 0,

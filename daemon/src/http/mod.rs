@@ -11,7 +11,7 @@ mod stream;
 
 pub(crate) use crate::ops::dht::ask_owners;
 pub(crate) use crate::ops::overlay::make_invite;
-pub(crate) use crate::ops::read::{cell_of, content, page};
+pub(crate) use crate::ops::read::page;
 pub(crate) use crate::ops::write::{commit, write_failure};
 pub(crate) use room::Room;
 

@@ -1,9 +1,10 @@
 //! Records of the DHT: put, get, find, and what is held here.
 
-use super::read::{content, nearest, parse_key};
+use super::read::{nearest, parse_key};
 use crate::engine::{Engine, EngineError};
 use crate::events::Reporter;
 use crate::http::{Answered, Daemon, Refused, Reply, Segment, Text, parse_query};
+use crate::store::convert::content;
 use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};

@@ -5,10 +5,10 @@ use crate::doctor::span;
 use crate::engine;
 use crate::engine::{Engine, EngineError};
 use crate::events::Reporter;
-use crate::events::reporter::{cell_kind, dot_text};
 use crate::http::{Answered, Daemon, Refused, Reply, offload, parse_query};
 use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
+use crate::store::convert::{cell_kind, cell_of, content};
 use axum::extract::State;
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -251,20 +251,6 @@ pub(crate) fn shown(node: &Node, key: &Key, read: &Read, siblings: bool, reporte
     Cell { version: replica.version(key), ..cell_of(key, content, &replica.expiries(key)) }
 }
 
-/// The content of a key or field as the API shows it, without a version.
-pub(crate) fn cell_of(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry]) -> Cell {
-    let field = |key: &Key| key.fields().map(str::to_owned).collect();
-    let expiry = |expiry: &chinwag_crdt::Expiry| Expiry {
-        field: field(&expiry.key),
-        kind: cell_kind(expiry.kind),
-        element: expiry.element.as_ref().map(Bytes::from),
-        expires_unix_ms: if let Lease::Until { unix_ms, .. } = expiry.lease { Some(unix_ms) } else { None },
-        ephemeral: expiry.lease == Lease::Life,
-    };
-    Cell { field: field(key), ..Cell::new(key.root_str(), content) }
-        .expiring(expiries.iter().map(expiry).collect())
-}
-
 /// Waits until these writes are visible here.
 async fn follow(engine: &Engine, token: Option<&Token>, timeout_ms: Option<u64>) -> Result<(), Failure> {
     let Some(token) = token else { return Ok(()) };
@@ -328,36 +314,6 @@ pub(crate) fn nearest(wanted: &str, keys: &[Key]) -> Option<String> {
         .filter(|(likeness, _)| *likeness > 0.8)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, key)| key.to_string())
-}
-
-/// A value as the API shows it. `author` gives the name of the member that made a write.
-pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
-    match read {
-        Read::Register { value, siblings: all } => Content::Register {
-            value: value.into(),
-            siblings: all
-                .iter()
-                // A value that is not alone never looks as if it were.
-                .filter(|_| siblings || all.len() > 1)
-                .map(|s| Sibling {
-                    value: Bytes::from(&s.value),
-                    origin: author(&s.dot),
-                    at_unix_ms: s.hlc.millis(),
-                    dot: dot_text(&s.dot),
-                })
-                .collect(),
-        },
-        Read::Counter(sum) => Content::Counter { count: Count(*sum) },
-        Read::Set(elements) => Content::Set { elements: elements.iter().map(Bytes::from).collect() },
-        Read::Flag => Content::Flag { on: true },
-        Read::Map(fields) => {
-            let fields = fields.iter().map(|(field, read)| (field.clone(), content(read, siblings, author)));
-            Content::Map { fields: fields.collect() }
-        }
-        Read::Conflict(reads) => {
-            Content::Conflict { contents: reads.iter().map(|r| content(r, siblings, author)).collect() }
-        }
-    }
 }
 
 pub(crate) async fn cells(State(daemon): Daemon, uri: Uri) -> Result<Response, Refused> {

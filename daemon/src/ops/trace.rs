@@ -3,8 +3,9 @@
 use super::read::{bad_path, parse_field};
 use crate::events::Reporter;
 use crate::events::names::in_command;
-use crate::events::reporter::{arrival, dot_text};
+use crate::events::reporter::arrival;
 use crate::http::{Answered, Daemon, Reply};
+use crate::store::convert::dot_text;
 use axum::extract::State;
 use axum::http::Uri;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath, paths};

@@ -5,8 +5,8 @@ use super::read::{nearest, parse_field, some_keys, token};
 use crate::engine::{Engine, EngineError};
 use crate::events::Reporter;
 use crate::events::names::in_command;
-use crate::events::reporter::cell_kind;
 use crate::http::{Daemon, Refused, Reply, Text, offload};
+use crate::store::convert::cell_kind;
 use axum::extract::State;
 use axum::http::StatusCode;
 use chinwag_api::{

@@ -407,7 +407,7 @@ impl DataDir {
 
     /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
     pub(crate) fn archive_path(&self, id: NodeId) -> PathBuf {
-        self.dir.join(format!("{ARCHIVE_PREFIX}{}", crate::events::names::suffix(&id)))
+        self.dir.join(format!("{ARCHIVE_PREFIX}{}", crate::store::convert::id_suffix(&id)))
     }
 
     /// A directory that [`DataDir::archive`] has made, if there is one.

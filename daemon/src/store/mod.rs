@@ -1,6 +1,7 @@
 //! The data directory and the files in it.
 
 pub(crate) mod ages;
+pub(crate) mod convert;
 pub mod data_dir;
 pub(crate) mod dht;
 pub(crate) mod members;

@@ -13,6 +13,7 @@ use crate::events::names::Names;
 use crate::events::reporter::effect::op;
 use crate::events::reporter::latest::Latest;
 use crate::events::{EventSink, LogEvent};
+use crate::store::convert::{cell_kind, dot_text};
 use crate::store::state::replaced::file_name;
 use absences::Absences;
 use chinwag_api::event::Level;
@@ -545,17 +546,6 @@ fn merged<'a>(
     }
 }
 
-/// The name that the API has for a type.
-pub(crate) const fn cell_kind(kind: Kind) -> CellKind {
-    match kind {
-        Kind::Register => CellKind::Register,
-        Kind::Counter => CellKind::Counter,
-        Kind::Set => CellKind::Set,
-        Kind::Flag => CellKind::Flag,
-        Kind::Map => CellKind::Map,
-    }
-}
-
 /// How a write arrived, and from which member.
 pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
     match path {
@@ -570,11 +560,6 @@ pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
 /// A digest as `status` and `members` show it.
 fn short(digest: &chinwag_base::Digest) -> String {
     format!("{digest:#}")
-}
-
-/// A dot as text.
-pub(crate) fn dot_text(dot: &chinwag_crdt::Dot) -> String {
-    format!("{}.{}:{}", dot.replica.node.short(), dot.replica.generation, dot.counter)
 }
 
 fn tenths(phi: f64) -> Value {

@@ -4,7 +4,7 @@
 //! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
 //! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
 
-use crate::http::{cell_of, content};
+use crate::store::convert::{cell_of, content};
 use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
