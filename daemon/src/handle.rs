@@ -6,23 +6,23 @@ use crate::engine::{State, StopMode, StopReason};
 use crate::events::bus::{EventBus, Subscription};
 use crate::events::{EventSink, LogEvent};
 use crate::http;
-use crate::ops::join::enter;
+use crate::ops;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state::Offer;
 use crate::tasks::{self, hook, unattended};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{
+    BlobHash, Counts, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtTimeQuery, DhtWrite, DhtWritten,
+    Failure, Health, Kind,
+};
 use chinwag_base::{Address, Invite, Key, Name, NodeId, Tags};
 use chinwag_crdt::{Op, Read};
-use chinwag_dht::Ask;
 use chinwag_gossip::{Wait, Written};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// How long the owners of a record have to answer a program that embeds the daemon.
-const DHT_WITHIN: Duration = Duration::from_secs(10);
 /// Time for the hand-over on TERM. With the confirmation it stays within the ten seconds after which Docker kills a container.
 const TERM_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,7 +58,7 @@ impl Daemon {
             unattended::found(&data_dir, overlay)?;
         }
         let seed = match &config.join {
-            Some(join) => enter(&data_dir, join, &events).await?,
+            Some(join) => ops::join::join_at_startup(&data_dir, join, &events).await?,
             None => None,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
@@ -82,27 +82,30 @@ impl Daemon {
 }
 
 impl Handle {
-    /// The member's name; it has a suffix if another daemon of this machine had the one that was asked for.
+    /// The member's name. It has a suffix if another daemon on this machine has the configured name.
     pub fn name(&self) -> &Name {
         self.state.name()
     }
 
-    /// The path for events of the process.
+    /// The sink for the events of the process.
     pub(crate) fn log(&self) -> &EventSink {
         self.state.events()
     }
 
-    /// Stores the name for starts without a flag.
+    /// Stores the name for later starts without `--name`.
     pub(crate) fn save_name(&self, name: &Name) {
         self.state.data_dir().save_name(name);
     }
 
-    /// The node.
+    /// The node's id.
+    ///
+    /// # Errors
+    /// Only if the daemon is stopping.
     pub async fn id(&self) -> Result<NodeId, Failure> {
         Ok(self.state.engine().await?.id())
     }
 
-    /// The overlay that it belongs to, if it does.
+    /// The node's credentials; `None` if it belongs to no overlay.
     ///
     /// # Errors
     /// Only if the daemon is stopping.
@@ -110,18 +113,18 @@ impl Handle {
         Ok(self.state.engine().await?.credentials().cloned())
     }
 
-    /// Its connections, on which a benchmark sends the frames of a hostile member. Not stable.
+    /// The transport, through which a benchmark sends the frames of a hostile member. Not a stable interface.
     #[doc(hidden)]
     pub async fn network(&self) -> Option<crate::net::transport::Network> {
         self.state.engine().await.ok()?.network().cloned()
     }
 
-    /// Where it listens, with concrete ports.
+    /// The listen addresses, with concrete ports.
     pub fn addresses(&self) -> Vec<Address> {
         self.state.addresses()
     }
 
-    /// Waits until it can be reached: its API already can, and in an overlay its sockets take a moment to open.
+    /// Waits until the sockets for peers are open, and the daemon is listed in the runtime directory.
     ///
     /// # Errors
     /// Only if the daemon is stopping.
@@ -129,66 +132,85 @@ impl Handle {
         if self.state.engine().await?.credentials().is_some() {
             self.state.addresses_opened().await;
         }
-        // Others on this machine find it by its entry.
         self.state.publish().await;
         Ok(())
     }
 
-    /// Writes: all of `ops` or none, durable here when this returns, and on as many members as `wait` says unless
-    /// `timeout` passes first ([`Written::met`] tells). With `None`, the wait ends as soon as the online members can't meet it,
-    /// and after ten seconds at the latest.
+    /// Applies `ops` atomically. They are durable on this node when the call returns.
+    ///
+    /// The call also waits until the members in `wait` have the write, or until `timeout`; see [`Written::met`]. Without a
+    /// timeout, it waits for up to ten seconds, and only as long as enough members are online.
     ///
     /// # Errors
-    /// A refusal; nothing has been written then.
+    /// If the write is refused, for example on a reader or a former member. Nothing is written then.
     pub async fn write(
         &self,
         ops: Vec<Op>,
         wait: Wait,
         timeout: impl Into<Option<Duration>>,
     ) -> Result<Written, Failure> {
-        let timeout = timeout.into();
-        let engine = self.state.member_engine().await?;
-        http::commit(&engine, ops, wait, timeout).await?.map_err(http::write_failure)
+        ops::write::commit(&self.state, ops, wait, timeout.into()).await
     }
 
-    /// What a key holds, as of now, on this node.
+    /// Reads a key from the local replica.
     ///
     /// # Errors
-    /// If the daemon is no longer a member, or is stopping or overloaded.
+    /// If the node is no longer a member, or the daemon is stopping or overloaded.
     pub async fn get(&self, key: &Key) -> Result<Option<Read>, Failure> {
-        let key = key.clone();
-        Ok(self
-            .state
-            .member_engine()
-            .await?
-            .query(move |node, _, _| node.gossip().replica().get(&key))
-            .await?)
+        ops::read::get(&self.state, key.clone()).await
     }
 
-    /// Asks the owners of a record of the DHT, and returns what came of it.
+    /// Changes a cell of the DHT, like `POST /v1/dht/write`.
     ///
     /// # Errors
-    /// If the daemon is no longer a member, or is stopping or overloaded.
-    pub async fn dht(&self, ask: Ask) -> Result<chinwag_dht::Reply, Failure> {
-        let engine = self.state.member_engine().await?;
-        Ok(http::ask_owners(&engine, ask, DHT_WITHIN).await?)
+    /// If the change is refused, or no quorum of owners stores it in time. After a timeout, some owners may have it.
+    pub async fn dht_write(&self, request: DhtWrite) -> Result<DhtWritten, Failure> {
+        ops::dht::write(&self.state, request).await
     }
 
-    /// How many members are alive, suspected, down and gone, as this one sees it; it counts itself.
+    /// Reads a cell of the DHT from a quorum of its owners.
     ///
     /// # Errors
-    /// If the daemon is no longer a member, or is stopping or overloaded.
-    pub async fn members(&self) -> Result<chinwag_api::Counts, Failure> {
-        self.state.member_engine().await?;
-        http::members(&self.state).await
+    /// `no_such_key` if the cell doesn't exist, or `inconclusive` if a member that may hold it is offline.
+    pub async fn dht_get(&self, key: &str, query: DhtCellQuery) -> Result<DhtCell, Failure> {
+        ops::dht::cell(&self.state, key, query).await
     }
 
-    /// What keeps the daemon from its work, for people; nothing if all is well. It answers also while the node hangs.
-    pub async fn problems(&self) -> Vec<String> {
+    /// Stores a blob in the DHT, under its hash.
+    ///
+    /// # Errors
+    /// As for [`dht_write`](Self::dht_write).
+    pub async fn put_blob(&self, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob, Failure> {
+        ops::dht::put_blob(&self.state, bytes, query).await
+    }
+
+    /// Fetches a blob from the DHT.
+    ///
+    /// # Errors
+    /// As for [`dht_get`](Self::dht_get).
+    pub async fn get_blob(&self, hash: BlobHash, query: DhtTimeQuery) -> Result<Vec<u8>, Failure> {
+        ops::dht::blob(&self.state, hash, query).await
+    }
+
+    /// Counts the members by state, including this node.
+    ///
+    /// # Errors
+    /// If the node is no longer a member, or the daemon is stopping or overloaded.
+    pub async fn members(&self) -> Result<Counts, Failure> {
+        ops::members::counts(&self.state).await
+    }
+
+    /// Returns the daemon's problems, like `GET /healthz`. It returns even while the node or the disk hangs.
+    pub async fn health(&self) -> Health {
+        ops::status::health(&self.state).await
+    }
+
+    /// The messages of [`health`](Self::health), without probing the disk: the service manager's polling must let it sleep.
+    pub(crate) async fn problems(&self) -> Vec<String> {
         self.state.problems().await.iter().map(|problem| problem.message().to_owned()).collect()
     }
 
-    /// The settings were read again: `refused` says why the daemon goes on with the earlier ones.
+    /// Records the result of reloading the settings. A refusal is a health problem until a reload succeeds.
     pub(crate) fn settings_read(&self, refused: Option<&Failure>) {
         match refused {
             None => self.state.reported().clear(ProblemKind::Config),
@@ -203,34 +225,37 @@ impl Handle {
     /// Replaces the member's tags.
     ///
     /// # Errors
-    /// If these are no tags, or the daemon is stopping.
+    /// If the tags are invalid, or the daemon is stopping.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Failure> {
         chinwag_base::tag::check(&tags).map_err(|e| Failure::new(Kind::BadRequest, e.to_string()))?;
         self.state.set_tags(tags).await
     }
 
-    /// The events of the node from now on, as `GET /v1/events` has them.
+    /// Subscribes to the events of all levels, like `GET /v1/events`.
     pub fn events(&self) -> Subscription {
         self.state.bus().events(Level::Trace)
     }
 
-    /// The changes that become visible from now on, as `GET /v1/watch` has them.
-    pub fn changes(&self) -> Subscription {
-        self.state.bus().changes()
-    }
-
-    /// Makes an invite for `uses` nodes that ends after `life`.
+    /// Subscribes to the changes of all keys, like `GET /v1/watch`.
     ///
     /// # Errors
-    /// If this node has no overlay, may not invite, or its disk refuses.
-    pub async fn invite(&self, uses: u32, life: Duration) -> Result<Invite, Failure> {
-        http::make_invite(&self.state, uses, life, Offer::MEMBER).await
+    /// If the node is no longer a member, or the daemon is stopping.
+    pub async fn changes(&self) -> Result<Subscription, Failure> {
+        ops::read::changes(&self.state).await
     }
 
-    /// Waits until a client asks the daemon to end, and returns how; then call [`stop`](Self::stop).
+    /// Creates an invite that admits `uses` nodes as members, and expires after `ttl`.
     ///
     /// # Errors
-    /// Why the daemon cannot go on.
+    /// If the node has no overlay or is not an admin, or the invite can't be stored.
+    pub async fn invite(&self, uses: u32, ttl: Duration) -> Result<Invite, Failure> {
+        ops::invite::create(&self.state, uses, ttl, Offer::MEMBER).await
+    }
+
+    /// Waits until a client requests a stop, restart or leave. Call [`stop`](Self::stop) afterwards.
+    ///
+    /// # Errors
+    /// The failure that has stopped the node, such as a disk error.
     pub async fn stopped(&self) -> Result<StopMode, Failure> {
         match self.state.stopped().await {
             StopReason::Failed(why) => {
@@ -251,18 +276,18 @@ impl Handle {
         }
     }
 
-    /// Says goodbye to the other members, closes the store and returns. The node stays a member.
+    /// Notifies the other members, and closes the store. The node stays a member.
     pub async fn stop(self) {
         // If a client has made it leave and the archive fails, the next start reports that it has left.
         let _ = self.end(StopMode::Stop).await;
     }
 
-    /// Hands over what only this node has, leaves the overlay for good, erases the key, and stops.
+    /// Hands over the data that only this node has, leaves the overlay permanently, erases the key, and stops.
     ///
     /// # Errors
     /// If the hand-over fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<(), Failure> {
-        let left = crate::ops::leave::leave(&self.state, false, Some(timeout)).await.map(drop);
+        let left = ops::leave::leave(&self.state, false, Some(timeout)).await.map(drop);
         let ended = self.end(StopMode::Stop).await;
         left.and(ended)
     }
@@ -272,7 +297,7 @@ impl Handle {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
             && engine.credentials().is_some()
-            && let Err(why) = crate::ops::leave::leave(&self.state, false, Some(TERM_HAND_OVER_TIMEOUT)).await
+            && let Err(why) = ops::leave::leave(&self.state, false, Some(TERM_HAND_OVER_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
             self.state.events().emit(LogEvent::new(Level::Warn, "leave.failed").with("why", why));

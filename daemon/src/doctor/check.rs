@@ -1,11 +1,11 @@
 //! `chinwag check`: verifies the store of the replicated state, and the records of the DHT.
 
-use crate::engine::ReplicaSummary;
+use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::snapshots;
 use crate::store::data_dir::DataDir;
 use crate::store::dht::{self, ExaminedRecords};
 use crate::store::state::{self, Examined};
-use chinwag_api::{Check, CheckedRecords, CheckedStore, Failure, Finding, Verdict};
+use chinwag_api::{Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind, Verdict};
 use std::path::Path;
 
 /// Damaged rows and faults that are named; more would hide the rest.
@@ -24,8 +24,7 @@ const START_OVER: &str = "if other members have all writes (chinwag members: BEH
 pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
     crate::store::data_dir::check_utf8(dir)?;
     if !dir.is_dir() {
-        let kind = chinwag_api::Kind::BadRequest;
-        return Err(Failure::new(kind, format!("there is no data directory {}", dir.display()))
+        return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("name another one: --data DIR"));
     }
     let examined = storage::examine(&DataDir::read_only(dir).store_path())?;
@@ -43,14 +42,27 @@ pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
     })
 }
 
-/// The report on a running daemon's store, and on what it holds at the same commit.
-pub(crate) fn check_running(
-    name: String,
-    dir: &Path,
-    examined: Examined,
-    kept: Kept,
-    live: ReplicaSummary,
-) -> Check {
+/// Checks a running daemon's store, and compares it with the replica in memory.
+pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Failure> {
+    let guard = state.locks().check.clone().try_lock_owned().map_err(|_| {
+        Failure::new(Kind::Busy, "another check is under way").hint("try again when it has ended")
+    })?;
+    let unreadable = |why: String| Failure::new(Kind::Storage, "the store cannot be read").because(why);
+    let engine = state.engine().await?;
+    let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
+    let records = engine.records().reader();
+    let (name, dir) = (state.name().to_string(), state.data_dir().path().to_owned());
+    let path = state.data_dir().store_path();
+    let task = tokio::task::spawn_blocking(move || {
+        // The check keeps running if the client disconnects, so it must keep the lock too.
+        let _guard = guard;
+        Ok(check_running(name, &dir, snapshot.examine(&path)?, records.examine(query.blobs), live))
+    });
+    task.await.map_err(|e| Failure::new(Kind::Internal, "the check task panicked").because(e.to_string()))?
+}
+
+/// Builds the report for a running daemon. `examined` and `live` describe the same commit.
+fn check_running(name: String, dir: &Path, examined: Examined, kept: Kept, live: ReplicaSummary) -> Check {
     let finding = compare(&examined, live);
     report(Some(name), dir, examined, Some(kept), finding)
 }

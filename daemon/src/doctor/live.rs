@@ -6,9 +6,9 @@ use crate::engine::gauges::Gauges;
 use crate::engine::health;
 use crate::net::mdns::{Lan, LanLink};
 use crate::net::nat::Report;
-use crate::ops::join::places;
-use crate::ops::members::{OFFLINE, silence};
-use crate::ops::read::Seen;
+use crate::ops::join::format_sockets;
+use crate::ops::members::{OFFLINE, isolation_problem};
+use crate::ops::status::NodeStats;
 use chinwag_api::{Failure, Finding, Problem, Verdict};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -73,14 +73,18 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
             health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present()),
             addresses: m.addresses,
         });
-        (others.collect::<Vec<_>>(), silence(node, reporter, now), Report::new(exposure, node, reporter, now))
+        (
+            others.collect::<Vec<_>>(),
+            isolation_problem(node, reporter, now),
+            Report::new(exposure, node, reporter, now),
+        )
     });
     let (others, silence, report) = look.await?;
     let addresses = shared.addresses();
     let names: BTreeMap<NodeId, String> = others.iter().map(|other| (other.id, other.name.clone())).collect();
     findings.extend(forks(&gauges, &names));
-    let seen = engine.query(Seen::look).await?;
-    findings.extend(online(seen.members.online(), seen.in_step.of, seen.only_here));
+    let stats = NodeStats::query(&engine).await?;
+    findings.extend(online(stats.members.online(), stats.in_sync.of, stats.unreplicated_writes));
     if let Some(silence) = silence {
         let is_offline = silence.kind == OFFLINE;
         findings.push(unreachable(silence));
@@ -228,7 +232,7 @@ fn members(others: &[Other], gauges: &Gauges) -> Finding {
             let elsewhere: Vec<Address> =
                 other.addresses.iter().filter(|address| !address.is_loopback()).copied().collect();
             let addresses = if elsewhere.is_empty() { &other.addresses } else { &elsewhere };
-            format!("{} at {}", other.name, places(addresses))
+            format!("{} at {}", other.name, format_sockets(addresses))
         };
         let tried: Vec<String> = others.iter().take(NAMED_MAX).map(at).collect();
         let more = others.len() - tried.len();

@@ -13,12 +13,42 @@ pub(crate) mod live;
 mod machine;
 pub(crate) mod quic;
 
+pub(crate) use check::check;
 pub use check::check_home;
-pub(crate) use check::check_running;
 pub use home::examine_home;
 pub use machine::examine_machine;
 
+use crate::engine::State;
+use crate::engine::health::CHECK_DISK;
+use chinwag_api::{Doctor, Failure, Finding, Kind};
 use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time for examining the data directory, and also for waiting for an earlier examination. The sum is below the CLI's timeout.
+const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Runs all checks of `chinwag doctor` on a running daemon.
+pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
+    let (on_disk, live) = tokio::join!(examine_data_dir_with_timeout(state), live::examine(state));
+    let findings = [on_disk?, examine_machine(), live?].concat();
+    Ok(Doctor::new(Some(state.name().to_string()), state.data_dir().path().to_owned(), findings))
+}
+
+/// A hanging disk becomes a finding. Its examination keeps the lock, so at most one thread is ever blocked.
+async fn examine_data_dir_with_timeout(state: &State) -> Result<Vec<Finding>, Failure> {
+    let disk_hangs =
+        || vec![Finding::bad("disk", "the disk of the data directory does not answer", CHECK_DISK)];
+    let Ok(guard) = timeout(DATA_DIR_TIMEOUT, state.locks().doctor.clone().lock_owned()).await else {
+        return Ok(disk_hangs());
+    };
+    let dir = state.data_dir().path().to_owned();
+    let task = tokio::task::spawn_blocking(move || {
+        let _guard = guard;
+        examine_home(&dir)
+    });
+    let Ok(findings) = timeout(DATA_DIR_TIMEOUT, task).await else { return Ok(disk_hangs()) };
+    findings.map_err(|e| Failure::new(Kind::Internal, "the doctor task panicked").because(e.to_string()))
+}
 
 /// `3 days`, `1 hour`, `2.5 s`, `12 ms`: two digits are enough to know what to do.
 pub(crate) fn span(duration: Duration) -> String {

@@ -7,13 +7,12 @@ use crate::config::Config;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
-use crate::http;
 use crate::net::mdns::Lan;
 use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX, TAGS_MAX};
+use chinwag_base::limits::TAGS_MAX;
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
@@ -47,8 +46,6 @@ pub(crate) struct State {
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
     lan: Mutex<Lan>,
-    requests: http::Room,
-    answers: http::Room,
     reported: Problems,
 }
 
@@ -99,8 +96,6 @@ impl State {
             addresses: watch::Sender::default(),
             stop: watch::Sender::default(),
             lan: Mutex::default(),
-            requests: http::Room::new(API_REQUESTS_BYTES_MAX),
-            answers: http::Room::new(API_ANSWERS_BYTES_MAX),
             reported: Problems::default(),
         };
         state.engine = RwLock::new(Some(state.start_engine(seed).await?));
@@ -149,14 +144,6 @@ impl State {
     /// The status of discovery on the local network.
     pub(crate) fn lan(&self) -> &Mutex<Lan> {
         &self.lan
-    }
-
-    pub(crate) fn requests(&self) -> &http::Room {
-        &self.requests
-    }
-
-    pub(crate) fn answers(&self) -> &http::Room {
-        &self.answers
     }
 
     /// The problems that background tasks report.

@@ -1,14 +1,15 @@
-//! Metrics in the format of Prometheus (OpenMetrics 1.0). Each is read from the node when it is requested; only the disk's
-//! times are collected meanwhile ([`crate::store::state::Meter`]). Labels are names of members, states and events, never keys.
+//! Prometheus metrics (OpenMetrics 1.0). They are read from the node at each scrape, except for the disk's latencies, which the
+//! store records. Labels are names of members, states and events, never keys.
 
-use super::{Daemon, Refused};
+use super::extract::Daemon;
+use super::response::ApiResult;
 use crate::engine::gauges::Gauges;
 use crate::engine::health::{Problem, ProblemKind};
 use crate::events::Reporter;
-use crate::ops::read::{Seen, standings};
-use axum::extract::State;
+use crate::ops::members::peer_views;
+use crate::ops::status::NodeStats;
 use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
@@ -22,44 +23,43 @@ use prometheus_client::registry::{Registry, Unit};
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// What OpenMetrics text is called on the wire.
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-pub(super) async fn metrics(State(daemon): Daemon) -> Result<Response, Refused> {
-    let engine = daemon.engine().await?;
+pub(super) async fn metrics(state: Daemon) -> ApiResult {
+    let engine = state.engine().await?;
     let gauges = engine.gauges();
     let meter = engine.storage().meter().clone();
-    let problems: Vec<ProblemKind> = daemon.problems().await.iter().map(Problem::kind).collect();
-    let uptime = daemon.uptime();
-    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
+    let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
+    let uptime = state.uptime();
+    let render = move |node: &Node, reporter: &Reporter, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
-        of_process(&mut registry, uptime);
-        of_health(&mut registry, &problems);
-        of_members(&mut registry, node, reporter, now);
-        of_state(&mut registry, node, reporter, now, &gauges);
+        register_process(&mut registry, uptime);
+        register_health(&mut registry, &problems);
+        register_members(&mut registry, node, reporter, now);
+        register_state(&mut registry, node, reporter, now, &gauges);
         meter.register(&mut registry);
-        of_events(&mut registry, reporter);
+        register_events(&mut registry, reporter);
         let mut text = String::new();
         encode(&mut text, &registry).map(|()| text)
     };
     let text =
-        engine.query(look).await?.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
+        engine.query(render).await?.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
 }
 
-/// A value for each of some labels of one name.
+/// A family of gauges with one label.
 type Labelled = Family<[(&'static str, String); 1], Gauge<f64, AtomicU64>>;
 
-fn of_process(registry: &mut Registry, uptime: Duration) {
+fn register_process(registry: &mut Registry, uptime: Duration) {
     let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
     registry.register("build", "The daemon's version", build);
     let help = "Since the daemon was started";
     registry.register_with_unit("uptime", help, Unit::Seconds, ConstGauge::new(uptime.as_secs_f64()));
 }
 
-fn of_health(registry: &mut Registry, problems: &[ProblemKind]) {
-    let mut gauge = |name: &str, help: &str, is_so: bool| {
-        registry.register(name, help, ConstGauge::new(i64::from(is_so)));
+fn register_health(registry: &mut Registry, problems: &[ProblemKind]) {
+    let mut gauge = |name: &str, help: &str, value: bool| {
+        registry.register(name, help, ConstGauge::new(i64::from(value)));
     };
     gauge("healthy", "1 if the daemon can do its work, as /healthz says it, else 0", problems.is_empty());
     gauge("storage_healthy", "1 if the disk takes writes, else 0", !problems.contains(&ProblemKind::Storage));
@@ -70,28 +70,28 @@ fn of_health(registry: &mut Registry, problems: &[ProblemKind]) {
     );
 }
 
-fn of_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
+fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
     let membership = node.membership();
     let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| Labelled::default());
     for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }
-    let standings = standings(node);
+    let peers = peer_views(node);
     for member in membership.members(now) {
         states.get_or_create(&[("state", member.state.to_string())]).inc();
         let label = [("member", reporter.name(&member.id))];
-        if let Some(operations) = standings.get(&member.id).and_then(|standing| standing.behind) {
+        if let Some(operations) = peers.get(&member.id).and_then(|peer| peer.behind) {
             behind.get_or_create(&label).set(operations as f64);
         }
         if member.id == membership.me() {
             continue;
         }
-        // These two stay while a member is offline, so that an alert can name it.
+        // These two metrics also exist for an offline member, so that an alert can name it.
         up.get_or_create(&label).set(f64::from(u8::from(member.state.is_present())));
         if let Some(heard) = member.heard {
             silence.get_or_create(&label).set(heard.as_secs_f64());
         }
-        // In a large overlay other members observe the rest.
+        // In a large overlay, each node monitors only some members.
         if !member.observed || !member.state.is_present() {
             continue;
         }
@@ -130,21 +130,21 @@ fn of_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Mo
     registry.register("connections", "Members that are connected", connections);
 }
 
-fn of_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) {
-    let seen = Seen::look(node, reporter, now);
+fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) {
+    let stats = NodeStats::of(node, reporter, now);
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)));
     };
-    gauge("keys", "Keys of the replicated state", seen.keys);
-    gauge("queue_entries", "Writes and received entries that wait for the disk", seen.queue);
+    gauge("keys", "Keys of the replicated state", stats.keys);
+    gauge("queue_entries", "Writes and received entries that wait for the disk", stats.queued_entries);
     gauge(
         "members_in_step",
         "Members that are known to hold this state, including this one",
-        seen.in_step.members,
+        stats.in_sync.members,
     );
-    gauge("writes_only_here", "Writes that no other member has acknowledged", seen.only_here);
-    gauge("dht_records", "Records of the DHT that are here", seen.dht.records);
-    gauge("dht_handing_off_records", "Records that other owners are yet to get", seen.dht.handing_off);
+    gauge("writes_only_here", "Writes that no other member has acknowledged", stats.unreplicated_writes);
+    gauge("dht_records", "Records of the DHT that are here", stats.dht.records);
+    gauge("dht_handing_off_records", "Records that other owners are yet to get", stats.dht.handing_off);
     let gossip = node.gossip();
     gauge("log_rows", "Writes that are kept for members who lack them", gossip.replica().log_len() as u64);
     gauge(
@@ -163,7 +163,7 @@ fn of_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Mome
     gauge_bytes(
         "dht",
         "Bytes of the records that are here",
-        usize::try_from(seen.dht.bytes).unwrap_or(usize::MAX),
+        usize::try_from(stats.dht.bytes).unwrap_or(usize::MAX),
     );
     registry.register(
         "gossip_rounds",
@@ -177,7 +177,7 @@ fn of_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Mome
     bytes("sent", "What was sent to members", gauges.out_bytes);
 }
 
-fn of_events(registry: &mut Registry, reporter: &Reporter) {
+fn register_events(registry: &mut Registry, reporter: &Reporter) {
     let events = Family::<[(&str, &str); 1], Counter>::default();
     for (event, count) in reporter.counts() {
         events.get_or_create(&[("event", event)]).inc_by(count);

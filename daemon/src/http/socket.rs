@@ -1,16 +1,25 @@
-//! Replaces the API's socket after it was deleted.
+//! Binds the API's socket, and replaces it after it was deleted.
 
-use super::bind;
 use crate::engine::State;
 use crate::events::LogEvent;
-use chinwag_api::Failure;
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind};
 use chinwag_os::socket::LocalListener;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Binds the API's socket.
+pub(crate) fn bind(path: &Path) -> Result<LocalListener, Failure> {
+    let failed = |e: io::Error| {
+        Failure::new(Kind::Permission, format!("cannot listen on {}", path.display())).because(e.to_string())
+    };
+    LocalListener::bind(path).map_err(failed)
+}
 
 /// Waits until the socket's file is deleted.
 pub(super) async fn deleted(state: &State) {

@@ -1,52 +1,52 @@
-//! The writes that a member and this daemon lack of each other.
+//! Compares this node's clock with a connected member's, and lists the writes that each side lacks.
 
-use super::members::meant;
+use super::member_name::resolve;
+use crate::engine::State;
 use crate::events::Reporter;
-use crate::http::{Answered, Daemon, Reply, Segment};
-use axum::extract::State;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;
 
-/// Keys that are listed. Of further ones only the number is.
+/// Keys that a reply lists. The others are only counted.
 const KEYS_MAX: usize = 1_000;
 
-pub(crate) async fn diff(State(daemon): Daemon, Segment(name): Segment) -> Answered<Diff> {
-    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let member = meant(node, reporter, now, &name)?;
+/// Compares this node with the member `name`.
+pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
+    let compare = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let member = resolve(node, reporter, now, &name)?;
         if member.id == node.membership().me() {
             return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name))
                 .hint("chinwag diff NAME    compares it with another member"));
         }
-        let Some(found) = node.gossip().diff(member.id) else { return Err(unconnected(&member)) };
-        let more_keys = found.keys.len().saturating_sub(KEYS_MAX) as u64;
-        let keys = found.keys.iter().take(KEYS_MAX);
-        let writers = found.we_lack.iter().map(|(id, writes)| DiffWriter {
+        let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected(&member)) };
+        let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
+        let keys = diff.keys.iter().take(KEYS_MAX);
+        let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {
             name: reporter.name(id),
             id: *id,
             writes: *writes,
         });
         Ok(Diff {
-            in_step: found.in_step,
-            told: found.told,
+            in_step: diff.in_step,
+            told: diff.told,
             digest: node.gossip().replica().digest(),
-            their_digest: found.digest,
-            they_lack: found.they_lack,
+            their_digest: diff.digest,
+            they_lack: diff.they_lack,
             keys: keys.map(|(key, writes)| DiffKey { key: key.to_string(), writes: *writes }).collect(),
             more_keys,
-            beyond_log: found.beyond_log,
+            beyond_log: diff.beyond_log,
             we_lack: writers.collect(),
-            we_may_lack_more: found.is_cut,
+            we_may_lack_more: diff.is_cut,
             name: member.name,
             id: member.id,
             state: member.state,
         })
     };
-    Ok(Reply(daemon.engine().await?.query(look).await??))
+    state.member_engine().await?.query(compare).await?
 }
 
-/// A peer's clock is remembered as long as it is connected.
-fn unconnected(member: &ReachMember) -> Failure {
+/// A node knows a peer's clock only while they are connected.
+fn not_connected(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,
         format!("{} is {} and not connected to this daemon", member.name, member.state),

@@ -1,65 +1,186 @@
-//! Joining an overlay: redeems an invite and keeps the grant.
+//! Joins an overlay with an invite: on a client's request, or at startup.
 
+mod redeem;
+mod unsent_writes;
+
+pub(crate) use redeem::format_sockets;
+
+use super::overlay;
+use super::status::NodeStats;
 use crate::config::{JoinBy, parse_invite};
-use crate::events::EventSink;
-use crate::events::LogEvent;
-use crate::net::transport::admission::RefusalReason;
-use crate::net::transport::{DialFailure, RedeemError, Redeemed, identify, redeem};
+use crate::engine::{ExistingStore, State};
+use crate::events::{EventSink, LogEvent};
+use crate::net::transport::Redeemed;
 use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::state;
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, Kind, text_file};
+use chinwag_api::{Failure, JoinReply, JoinRequest, Kind, Through, text_file};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
 use chinwag_os::clock;
-use std::collections::BTreeSet;
+use redeem::{identify_inviter, redeem};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+use unsent_writes::UnsentWrites;
 
-/// How long a redemption may take unless the client says otherwise.
-pub(crate) const JOIN_WITHIN: Duration = Duration::from_secs(15);
-/// How often a file that has no invite yet is read.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Default time to reach the inviter and redeem the invite.
+const REDEEM_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time that a new member waits to be in sync with its inviter before it replies.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const INVITE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Joins by an invite if the home has no overlay yet, and returns the inviter and its addresses. A home that has an overlay is
-/// left as it is, so that a daemon can be started with the same command again;
-/// [`follow_invite`](crate::tasks::unattended::follow_invite) uses the invite then.
+/// Joins the invite's overlay. A member only reconnects through the inviter, and a former member rejoins with a new key.
+pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<JoinReply, Failure> {
+    let join = Join {
+        state,
+        started: Instant::now(),
+        invite: parse_invite(&request.token)?,
+        timeout: request.timeout_ms.map_or(REDEEM_TIMEOUT, Duration::from_millis),
+    };
+    let _guard = state.locks().join.lock().await;
+    let engine = state.engine().await?;
+    let Some(credentials) = engine.credentials() else { return join.first_join(request.leave_keys).await };
+    if !join.invite.is_to(credentials.overlay()) {
+        return Err(wrong_overlay(state.data_dir(), credentials, &join.invite));
+    }
+    if engine.check_member().is_ok() {
+        let reconnected = join.reconnect().await;
+        // The node may learn only from the inviter that it was evicted.
+        if reconnected.is_ok() || engine.check_member().is_ok() {
+            return reconnected;
+        }
+    }
+    join.rejoin(credentials).await
+}
+
+/// A join request in progress.
+struct Join<'a> {
+    state: &'a Arc<State>,
+    invite: Invite,
+    timeout: Duration,
+    started: Instant,
+}
+
+impl Join<'_> {
+    async fn first_join(&self, set_keys_aside: bool) -> Result<JoinReply, Failure> {
+        if !set_keys_aside {
+            self.check_no_keys().await?;
+        }
+        let keypair = self.state.data_dir().keypair(clock::entropy)?;
+        let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
+        // A client may have written during the redemption.
+        if !set_keys_aside {
+            self.check_no_keys().await?;
+        }
+        let store = if set_keys_aside { ExistingStore::SetAside } else { ExistingStore::Keep };
+        let credentials = Credentials { name: self.invite.overlay_name.clone(), grant };
+        self.state.restart(&credentials, Some((inviter, self.invite.addresses.clone())), store).await?;
+        self.finish(inviter, Some(address)).await
+    }
+
+    /// Dials the inviter. A member needs no new grant, but all addresses that it knows may be stale.
+    async fn reconnect(&self) -> Result<JoinReply, Failure> {
+        let engine = self.state.engine().await?;
+        let inviter = identify_inviter(engine.keypair(), &self.invite, self.timeout).await?;
+        if inviter == engine.id() {
+            return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
+                .hint("run the same command on the machine that is to join"));
+        }
+        engine.seed(inviter, self.invite.addresses.clone());
+        self.finish(inviter, self.invite.addresses.first().copied()).await
+    }
+
+    /// Joins again with a new key and an empty store. Writes that the overlay lacks are saved to a file.
+    async fn rejoin(&self, old: &Credentials) -> Result<JoinReply, Failure> {
+        let (state, data_dir) = (self.state, self.state.data_dir());
+        let keypair = Keypair::from_secret(clock::entropy());
+        let writes = UnsentWrites::collect(&*state.engine().await?, data_dir.path()).await?;
+        let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
+        writes.save()?;
+        // This precedes storing the new grant. Otherwise, after a crash in between, a member would send the old store's writes.
+        data_dir.set_databases_aside()?;
+        data_dir.change_key(&keypair)?;
+        let credentials = Credentials { name: old.name.clone(), grant };
+        state
+            .restart(&credentials, Some((inviter, self.invite.addresses.clone())), ExistingStore::Keep)
+            .await?;
+        let reply = self.finish(inviter, Some(address)).await?;
+        let unsent = writes.retain_missing(&*state.engine().await?).await?;
+        Ok(JoinReply { unsent, ..reply })
+    }
+
+    async fn check_no_keys(&self) -> Result<(), Failure> {
+        match NodeStats::query(&*self.state.engine().await?).await?.keys {
+            0 => Ok(()),
+            keys => Err(has_keys(self.state.data_dir(), keys as usize)),
+        }
+    }
+
+    /// Waits for the first sync with the inviter, and builds the reply. A slow sync doesn't fail the join.
+    async fn finish(&self, inviter: NodeId, address: Option<Address>) -> Result<JoinReply, Failure> {
+        let deadline = Instant::now() + SYNC_TIMEOUT;
+        while Instant::now() < deadline && !self.is_in_sync_with(inviter).await? {
+            sleep(SYNC_POLL_INTERVAL).await;
+        }
+        let engine = self.state.engine().await?;
+        let stats = NodeStats::query(&engine).await?;
+        let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
+        Ok(JoinReply {
+            overlay: overlay::describe(overlay::require_overlay(&engine)?),
+            through: Through { name, address },
+            after_ms: self.started.elapsed().as_millis() as u64,
+            members: stats.in_sync.of,
+            keys: stats.keys,
+            unsent: None,
+        })
+    }
+
+    async fn is_in_sync_with(&self, peer: NodeId) -> Result<bool, Failure> {
+        let engine = self.state.member_engine().await?;
+        Ok(engine.query(move |node, _, _| node.gossip().peers().any(|p| p.peer == peer && p.in_step)).await?)
+    }
+}
+
+/// Handles `--join` before the engine starts, and returns the inviter and its addresses.
+///
+/// Returns `None` if the data directory already belongs to an overlay, so that the same command line can restart the daemon.
 ///
 /// # Errors
-/// If the invite is of another overlay than the home, or is not redeemed, or if the home has keys but no overlay. A file is
-/// judged later, since it may change.
-pub(crate) async fn enter(
+/// If the invite is for another overlay or can't be redeemed, or if the node has keys but no overlay. A member's invite file
+/// isn't checked here, because it may still change.
+pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
     join: &JoinBy,
-    log: &EventSink,
+    events: &EventSink,
 ) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
     if let Some(credentials) = data_dir.credentials()? {
         return match join {
             JoinBy::Invite(invite) if !invite.is_to(credentials.overlay()) => {
-                Err(is_foreign(data_dir, &credentials, invite))
+                Err(wrong_overlay(data_dir, &credentials, invite))
             }
             _ => Ok(None),
         };
     }
     let invite = match join {
         JoinBy::Invite(invite) => invite.clone(),
-        JoinBy::File(path) => wait_for_invite(path, log).await?,
+        JoinBy::File(path) => wait_for_invite(path, events).await?,
     };
-    let keys = storage::live_keys(&data_dir.store_path())?;
+    let keys = crate::store::state::live_keys(&data_dir.store_path())?;
     if keys > 0 {
         return Err(has_keys(data_dir, keys));
     }
     let Redeemed { grant, inviter, .. } =
-        ask(&data_dir.keypair(clock::entropy)?, &invite, JOIN_WITHIN).await?;
+        redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await?;
     data_dir.save_credentials(&Credentials { name: invite.overlay_name.clone(), grant })?;
     Ok(Some((inviter, invite.addresses)))
 }
 
-async fn wait_for_invite(path: &Path, log: &EventSink) -> Result<Invite, Failure> {
-    log.emit(LogEvent::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
+async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
+    events.emit(LogEvent::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
     loop {
         match text_file::read(path) {
-            // Without a last newline, the file is complete if it parses: an invite has a checksum.
+            // A file without a final newline is complete if it parses, because an invite has a checksum.
             Ok(text) if text.ends_with('\n') || parse_invite(text.trim()).is_ok() => {
                 return parse_invite(text.trim());
             }
@@ -70,17 +191,18 @@ async fn wait_for_invite(path: &Path, log: &EventSink) -> Result<Invite, Failure
                     .because(e.to_string()));
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(INVITE_FILE_POLL_INTERVAL).await;
     }
 }
 
+/// The error for creating an overlay on a daemon that already belongs to one.
 pub(crate) fn has_overlay(credentials: &Credentials) -> Failure {
     Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
         .hint("a daemon with a data directory of its own: --data DIR")
 }
 
-/// The invite is to another overlay than the daemon's.
-pub(crate) fn is_foreign(data_dir: &DataDir, credentials: &Credentials, invite: &Invite) -> Failure {
+/// The error for an invite to another overlay than the daemon's.
+pub(crate) fn wrong_overlay(data_dir: &DataDir, credentials: &Credentials, invite: &Invite) -> Failure {
     let (own, other) = (&credentials.name, &invite.overlay_name);
     let other = if own == other { "another one of that name".to_owned() } else { format!("overlay {other}") };
     let dir = data_dir.path().display();
@@ -92,100 +214,12 @@ pub(crate) fn is_foreign(data_dir: &DataDir, credentials: &Credentials, invite: 
     .hint(format!("give {own} up here, then join again: chinwag stop && mv {dir} {dir}-old"))
 }
 
-/// With its old store, a joining daemon would replace the values of all members by its own.
-pub(crate) fn has_keys(data_dir: &DataDir, keys: usize) -> Failure {
+/// The error for a joining daemon that has keys: they could overwrite the overlay's values on all members.
+fn has_keys(data_dir: &DataDir, keys: usize) -> Failure {
     Failure::new(
         Kind::HasKeys,
         format!("this daemon holds {keys} {} of its own", if keys == 1 { "key" } else { "keys" }),
     )
     .because("the overlay may have other values for them, which only `chinwag join` compares")
     .hint(format!("chinwag join TOKEN --merge --data {}", data_dir.path().display()))
-}
-
-/// Shows the invite to the inviter and gets a grant for it.
-pub(crate) async fn ask(keypair: &Keypair, invite: &Invite, within: Duration) -> Result<Redeemed, Failure> {
-    redeem(keypair, invite, within).await.map_err(|e| redeem_failure(&e, &invite.addresses))
-}
-
-/// Finds the node at the addresses of an invite, for a member that needs no grant and has lost its way.
-pub(crate) async fn find_inviter(
-    data_dir: &DataDir,
-    invite: &Invite,
-    within: Duration,
-) -> Result<NodeId, Failure> {
-    let keypair = data_dir.keypair(clock::entropy)?;
-    identify(&keypair, &invite.addresses, within).await.map_err(|e| redeem_failure(&e, &invite.addresses))
-}
-
-fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
-    let again = "make a new invite on the machine that made this one: chinwag invite";
-    match error {
-        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
-            Failure::new(Kind::InviteExpired, "the invite has expired").hint(again)
-        }
-        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUsed)) => {
-            Failure::new(Kind::InviteUsed, "the invite has been used already").hint(again)
-        }
-        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUnknown)) => Failure::new(
-            Kind::InviteUnknown,
-            format!("the daemon at {} does not know this invite", places(tried)),
-        )
-        .because("it was made by another daemon, or has ended: long ago, or when a member was evicted")
-        .hint(again),
-        RedeemError::Failed(DialFailure::Denied(reason)) => {
-            Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
-        }
-        RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => Failure::new(
-            Kind::InviteForeign,
-            format!("another node than the inviter answers at {}", places(tried)),
-        )
-        .because(error.to_string())
-        .hint(again),
-        other => Failure::new(
-            Kind::InviterUnreachable,
-            format!("the inviter could not be reached at {}", places(tried)),
-        )
-        .because(other.to_string())
-        .hint(format!(
-            "check there that its daemon runs and that no firewall drops {} by TCP and UDP",
-            ports(tried)
-        ))
-        .hint("check that this machine is on a network that reaches it")
-        .hint("if its address has changed, make a new invite there: chinwag invite"),
-    }
-}
-
-/// `port 7171`
-fn ports(addresses: &[Address]) -> String {
-    let ports: BTreeSet<u16> = addresses.iter().map(|address| address.socket.port()).collect();
-    let ports: Vec<String> = ports.iter().map(|port| format!("port {port}")).collect();
-    if ports.is_empty() { "its port".into() } else { ports.join(" or ") }
-}
-
-/// `192.168.1.20:7171 and 10.0.0.3:7171`: both transports of an address are one place.
-pub(crate) fn places(addresses: &[Address]) -> String {
-    let mut sockets: Vec<String> = addresses.iter().map(|address| address.socket.to_string()).collect();
-    sockets.dedup();
-    match sockets.split_last() {
-        None => "no address".to_owned(),
-        Some((last, [])) => last.clone(),
-        Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failed_join_names_the_addresses_that_were_tried() {
-        let at = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<Address>>();
-        let tried = at(&["/ip4/10.0.0.1/tcp/7171", "/ip4/10.0.0.1/udp/7171/quic-v1", "/ip6/fd00::2/tcp/9"]);
-        assert_eq!(places(&tried), "10.0.0.1:7171 and [fd00::2]:9");
-        assert_eq!(places(&[]), "no address");
-        let failure = redeem_failure(&DialFailure::TimedOut.into(), &tried);
-        assert_eq!(failure.kind, Kind::InviterUnreachable);
-        assert!(failure.message.ends_with("reached at 10.0.0.1:7171 and [fd00::2]:9"), "{failure}");
-        assert!(failure.to_string().contains("no answer in time"), "{failure}");
-    }
 }

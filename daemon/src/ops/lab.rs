@@ -1,17 +1,16 @@
-//! Faults that a lab injects.
+//! Fault injection for `chinwag lab`.
 
-use crate::http::{Answered, Daemon, Reply, Text, parse};
-use axum::extract::State;
+use crate::engine::State;
 use chinwag_api::{Failure, Kind, LabCut};
 
-pub(crate) async fn cut(State(daemon): Daemon, body: Text) -> Answered<LabCut> {
-    if !daemon.config().lab {
+/// Partitions this daemon from exactly the given members. An empty list heals the partition.
+pub(crate) async fn cut(state: &State, cut: LabCut) -> Result<LabCut, Failure> {
+    let engine = state.member_engine().await?;
+    if !state.config().lab {
         return Err(Failure::new(Kind::Refused, "only the daemons of a lab can be cut off")
             .because("this one was not started by `chinwag lab`")
-            .hint("chinwag lab 5")
-            .into());
+            .hint("chinwag lab 5"));
     }
-    let cut: LabCut = parse(&body)?;
-    daemon.engine().await?.cut(cut.ids.iter().copied().collect());
-    Ok(Reply(cut))
+    engine.cut(cut.ids.iter().copied().collect());
+    Ok(cut)
 }

@@ -1,6 +1,5 @@
-//! Leaving an overlay for good: the request to the node, its errors, and the data directory afterwards.
+//! Leaves an overlay permanently, after handing over the data that only this node has.
 
-use crate::engine::Engine;
 use crate::engine::State;
 use chinwag_api::{Failure, HandOver, Kind, LeaveReply};
 use chinwag_base::{OverlayName, Role};
@@ -8,25 +7,24 @@ use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
 use std::time::Duration;
 
-const FORCE: &str = "to leave without a hand-over: chinwag leave --force";
+const FORCE_HINT: &str = "to leave without a hand-over: chinwag leave --force";
 
-/// Hands over and leaves, within `timeout` if there is one. After a success the driver ends with
-/// [`StopMode::Leave`](crate::StopMode::Leave).
+/// Hands over and leaves, within `timeout` if there is one. After a success the driver stops.
 ///
 /// # Errors
-/// If the daemon has no overlay, or the hand-over fails without `force`. The daemon goes on then.
+/// If the daemon has no overlay, or the hand-over fails without `force`. The daemon then keeps running.
 pub(crate) async fn leave(
-    daemon: &State,
+    state: &State,
     force: bool,
     timeout: Option<Duration>,
 ) -> Result<LeaveReply, Failure> {
-    let engine = daemon.engine().await?;
+    let engine = state.engine().await?;
     let Some(credentials) = engine.credentials() else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
-    // No member takes data from an evicted node or an ended guest. A node that has left may still have to erase its key.
+    // No member accepts data from an evicted node or an expired guest. A node that has left may still have to erase its key.
     if !force && engine.authorizer().roll().leave(&engine.id()).is_none() {
-        engine.check_member().map_err(|excluded| excluded.hint(FORCE))?;
+        engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
@@ -34,22 +32,22 @@ pub(crate) async fn leave(
         unreachable!("`Leave` is answered by `Left`")
     };
     let Left { is_confirmed, lost } = result.map_err(|error| match (engine.check_member(), error) {
-        (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE),
-        (_, error) => failure(error, &credentials.name),
+        (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE_HINT),
+        (_, error) => leave_failure(error, &credentials.name),
     })?;
     Ok(LeaveReply {
-        name: daemon.name().to_string(),
+        name: state.name().to_string(),
         pid: std::process::id(),
         confirmed: is_confirmed,
         lost_writes: lost.writes,
         lost_records: lost.records,
-        archive: daemon.data_dir().archive_path(engine.id()),
+        archive: state.data_dir().archive_path(engine.id()),
     })
 }
 
-/// What a leave has still to hand over.
-pub(crate) async fn hand_over(engine: &Engine) -> Result<HandOver, Failure> {
-    let look = |node: &Node, _: &_, now| {
+/// Counts the writes and records that a leave would have to hand over.
+pub(crate) async fn pending_hand_over(state: &State) -> Result<HandOver, Failure> {
+    let count = |node: &Node, _: &_, now| {
         let membership = node.membership();
         let admins: Vec<_> =
             membership.members(now).filter(|m| m.role == Role::Admin).map(|m| m.id).collect();
@@ -57,10 +55,10 @@ pub(crate) async fn hand_over(engine: &Engine) -> Result<HandOver, Failure> {
         let SoleCopies { writes, records } = node.sole_copies();
         HandOver { writes, records, is_last_admin }
     };
-    Ok(engine.query(look).await?)
+    Ok(state.engine().await?.query(count).await?)
 }
 
-fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {
+fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
     let refused = |kind, why: &str, SoleCopies { writes, records }| {
         let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let lost = match (writes, records) {
@@ -75,15 +73,17 @@ fn failure(error: LeaveError, overlay: &OverlayName) -> Failure {
             .because(why)
             .because(lost)
             .hint("start another member, and leave again: chinwag members")
-            .hint(FORCE)
+            .hint(FORCE_HINT)
     };
     match error {
-        LeaveError::NoSuccessor(sole) => refused(
+        LeaveError::NoSuccessor(sole_copies) => refused(
             Kind::Refused,
             "no other member is online that can take over: a writer that is no guest and isn't leaving",
-            sole,
+            sole_copies,
         ),
-        LeaveError::Timeout(sole) => refused(Kind::Timeout, "the hand-over has not finished in time", sole),
+        LeaveError::Timeout(sole_copies) => {
+            refused(Kind::Timeout, "the hand-over has not finished in time", sole_copies)
+        }
         LeaveError::Unconfirmed => Failure::new(Kind::Timeout, "no member has confirmed the leave")
             .because(
                 "the data is handed over, and the leave may still take effect, so this daemon refuses writes",

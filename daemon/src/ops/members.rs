@@ -1,43 +1,54 @@
-//! Members, and the evidence for their state.
+//! Lists the members and their states.
 
-use super::read::standings;
-use crate::doctor::span;
-use crate::engine::{Engine, EngineError};
+use super::status::NodeStats;
+use crate::engine::State;
 use crate::events::Reporter;
-use crate::events::names;
-use crate::http::{Answered, Daemon, Reply, Segment, parse_query};
 use crate::net::transport::Path;
-use axum::extract::State;
-use axum::http::Uri;
+use chinwag_api::human;
 use chinwag_api::{
-    Clue, ClueKind, Explained, Failure, FormerMember, Hindrance, Kind, Member, MemberState, Members,
-    MembersQuery, Problem, Reach, ReachAnswer, ReachMember, Removal, Unheard, Via,
+    Counts, Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember, Removal,
+    Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
-use chinwag_membership::{DialFailure, Evidence, Found, Isolation, Noted, Report, Route, State as Standing};
-use chinwag_node::{Node, Reply as Answer};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use chinwag_membership::{self as membership, Isolation, Membership, Route};
+use chinwag_node::Node;
+use std::collections::BTreeMap;
 
-pub(crate) async fn members(State(daemon): Daemon, uri: Uri) -> Answered<Members> {
-    let MembersQuery { all } = parse_query(&uri)?;
-    let engine = daemon.engine().await?;
+/// Problem kind: this machine seems to have no network.
+pub(crate) const OFFLINE: &str = "offline";
+/// Problem kind: a member doesn't respond, and the fault may be on either side.
+pub(super) const SILENT: &str = "silent";
+
+/// Lists the members: this node first, then the others by name.
+pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, Failure> {
+    let engine = state.member_engine().await?;
     let connections = engine.gauges().connections;
-    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let standings = standings(node);
-        let shown = |m| member(node, reporter, &standings, &connections, m);
-        let mut members: Vec<Member> = node.membership().members(now).map(shown).collect();
+    let list = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let peers = peer_views(node);
+        let members = node.membership().members(now);
+        let mut members: Vec<Member> =
+            members.map(|m| describe(node, reporter, &peers, &connections, m)).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
-        let problems = silence(node, reporter, now).into_iter().collect();
-        let former = if all { former(node.membership()) } else { Vec::new() };
+        let problems = isolation_problem(node, reporter, now).into_iter().collect();
+        let former = if query.all { former_members(node.membership()) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
-    Ok(Reply(engine.query(look).await?))
+    Ok(engine.query(list).await?)
 }
 
-/// The nodes that a notice has removed, and the former members that are out without one of their own.
-fn former(membership: &chinwag_membership::Membership) -> Vec<FormerMember> {
+/// Counts the members by state, including this node.
+pub(crate) async fn counts(state: &State) -> Result<Counts, Failure> {
+    Ok(NodeStats::query(&*state.member_engine().await?).await?.members)
+}
+
+/// Returns the replication state of each connected peer.
+pub(crate) fn peer_views(node: &Node) -> BTreeMap<NodeId, PeerView> {
+    node.gossip().peers().map(|view| (view.peer, view)).collect()
+}
+
+/// Lists the nodes that left or were evicted, and those whose grant expired or was voided by another node's eviction.
+pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
     let kind =
         |removal: &chinwag_base::Eviction| if removal.is_leave() { Removal::Left } else { Removal::Evicted };
     let roll = membership.roll();
@@ -64,10 +75,10 @@ fn former(membership: &chinwag_membership::Membership) -> Vec<FormerMember> {
     former
 }
 
-/// What follows from the silence of all members on other machines: whether this one is offline.
-pub(crate) fn silence(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
+/// Returns a problem if no member on another machine responds.
+pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
     let Isolation { silent, is_offline, missed, first } = node.membership().isolation(now)?;
-    let silent = span(silent);
+    let silent = human::duration(silent);
     let (kind, message) = match (is_offline, missed) {
         (true, _) => {
             (OFFLINE, format!("this machine seems to be offline: no member has answered for {silent}"))
@@ -84,21 +95,17 @@ pub(crate) fn silence(node: &Node, reporter: &Reporter, now: Moment) -> Option<P
     Some(Problem { kind: kind.into(), message })
 }
 
-/// The kind of problem of a machine that is cut off.
-pub(crate) const OFFLINE: &str = "offline";
-/// The kind of problem of a member that is silent, where this machine may be the cause.
-const SILENT: &str = "silent";
-
-fn member(
+/// Converts a member to the API's type.
+pub(super) fn describe(
     node: &Node,
     reporter: &Reporter,
-    standings: &BTreeMap<NodeId, PeerView>,
+    peers: &BTreeMap<NodeId, PeerView>,
     connections: &BTreeMap<NodeId, Path>,
-    mut m: chinwag_membership::Member,
+    mut m: membership::Member,
 ) -> Member {
     let is_self = m.id == node.membership().me();
     let observed = !is_self && m.observed && m.state.is_present();
-    let standing = standings.get(&m.id);
+    let peer = peers.get(&m.id);
     if !is_self {
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
     }
@@ -107,7 +114,7 @@ fn member(
         m.addresses.sort_by_key(|address| !address.is_public());
     }
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present());
-    // A connected member would have reported one alive that is only remembered from before our start.
+    // If the member is known only from the members file, a connected peer would have reported it alive by now.
     let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),
@@ -118,7 +125,7 @@ fn member(
         name: reporter.name(&m.id),
         id: m.id,
         is_self,
-        state: state(m.state),
+        state: member_state(m.state),
         unverified,
         offline_ms: m.offline_for.map(|time| time.as_millis() as u64),
         health,
@@ -127,13 +134,13 @@ fn member(
         generation: m.generation,
         rtt_ms: m.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
         heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
-        behind: if is_self { Some(0) } else { standing.and_then(|s| s.behind) },
+        behind: if is_self { Some(0) } else { peer.and_then(|peer| peer.behind) },
         digest: if is_self {
             Some(node.gossip().replica().digest())
         } else {
-            standing.and_then(|s| s.digest)
+            peer.and_then(|peer| peer.digest)
         },
-        address: in_use(&m.addresses, connections.get(&m.id).and_then(|path| path.address)),
+        address: display_address(&m.addresses, connections.get(&m.id).and_then(|path| path.address)),
         via,
         relay,
         addresses: m.addresses,
@@ -145,9 +152,9 @@ fn member(
     }
 }
 
-/// The address that a member's connection uses, or else the first of `announced`. If the member has dialled, its port is one
-/// for outgoing connections; then the address that it announces on the same IP says more.
-fn in_use(announced: &[Address], connected: Option<Address>) -> Option<Address> {
+/// Returns the address of the member's connection, or else the first of `announced`. An inbound connection has an ephemeral
+/// port, so an announced address with the same IP is preferred.
+fn display_address(announced: &[Address], connected: Option<Address>) -> Option<Address> {
     let Some(connected) = connected else { return announced.first().copied() };
     let Address { transport, socket } = connected;
     let same_ip = || announced.iter().filter(|a| a.socket.ip().to_canonical() == socket.ip().to_canonical());
@@ -155,186 +162,18 @@ fn in_use(announced: &[Address], connected: Option<Address>) -> Option<Address> 
     Some(same.copied().unwrap_or(connected))
 }
 
-pub(crate) const fn state(state: Standing) -> MemberState {
+/// Returns a member's name, id and state.
+pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> ReachMember {
+    ReachMember { name: reporter.name(&member.id), id: member.id, state: member_state(member.state) }
+}
+
+pub(super) const fn member_state(state: membership::State) -> MemberState {
     match state {
-        Standing::Alive => MemberState::Alive,
-        Standing::Suspect => MemberState::Suspect,
-        Standing::Down => MemberState::Down,
-        Standing::Stopped => MemberState::Stopped,
+        membership::State::Alive => MemberState::Alive,
+        membership::State::Suspect => MemberState::Suspect,
+        membership::State::Down => MemberState::Down,
+        membership::State::Stopped => MemberState::Stopped,
     }
-}
-
-pub(crate) async fn explain(State(daemon): Daemon, Segment(name): Segment) -> Answered<Explained> {
-    let engine = daemon.engine().await?;
-    let connections = engine.gauges().connections;
-    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let id = meant(node, reporter, now, &name)
-            .map_err(|failure| {
-                match former(node.membership()).into_iter().rfind(|former| former.name == name) {
-                    Some(former) => Failure::new(
-                        Kind::NoSuchMember,
-                        format!("{name} is no longer a member ({})", former.removal),
-                    )
-                    .hint("chinwag members --all"),
-                    None => failure,
-                }
-            })?
-            .id;
-        let shown = |m| member(node, reporter, &standings(node), &connections, m);
-        let member = node.membership().member(now, &id).map(shown);
-        let member = member.expect("a member, because its id was found in this view");
-        Ok::<_, Failure>(explained(node, reporter, now, member))
-    };
-    Ok(Reply(engine.query(look).await??))
-}
-
-/// The member that a client means by `typed`; see [`names::find`].
-pub(crate) fn meant(
-    node: &Node,
-    reporter: &Reporter,
-    now: Moment,
-    typed: &str,
-) -> Result<ReachMember, Failure> {
-    let members: Vec<(NodeId, String)> =
-        node.membership().members(now).map(|m| (m.id, reporter.name(&m.id))).collect();
-    let id = names::find(&members, typed)?;
-    let found = node.membership().member(now, &id).expect("a member, because its id came from this view");
-    Ok(ReachMember { name: reporter.name(&id), id, state: state(found.state) })
-}
-
-/// A node that a client has named.
-pub(crate) struct Named {
-    pub(crate) name: String,
-    pub(crate) id: NodeId,
-}
-
-/// The member that a client names to a command that can't be undone, or any node by its whole id.
-///
-/// # Errors
-/// If there is none, or its name isn't whole.
-pub(crate) async fn named(engine: &Engine, member: String, command: &str) -> Result<Named, Failure> {
-    let typed = member.clone();
-    let found = engine.query(move |node, reporter, now| meant(node, reporter, now, &typed)).await?;
-    match (found, member.parse::<NodeId>()) {
-        (Ok(found), _) if is_prefix(&member, &found.name) => {
-            let message =
-                format!("to {command} a member takes its whole name, not {}", member.escape_debug());
-            Err(Failure::new(Kind::BadRequest, message).hint(format!("chinwag {command} {}", found.name)))
-        }
-        (Ok(ReachMember { name, id, .. }), _) => Ok(Named { name, id }),
-        // A node may have a grant and no record that has arrived here.
-        (Err(failure), Ok(id)) if failure.kind == Kind::NoSuchMember => Ok(Named { name: member, id }),
-        (Err(failure), _) => Err(failure),
-    }
-}
-
-/// Whether a name was not typed to its end. In a script that runs twice, it may mean another member the second time.
-fn is_prefix(typed: &str, name: &str) -> bool {
-    name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
-}
-
-pub(crate) async fn reach(State(daemon): Daemon) -> Answered<Reach> {
-    let engine = daemon.engine().await?;
-    let ask = |request| chinwag_membership::Input::Reach { request };
-    let Answer::Membership(chinwag_membership::Reply::Reached(reached)) = engine.call(ask).await? else {
-        unreachable!("`Reach` is answered by `Reached`")
-    };
-    let reached = reached.ok_or(EngineError::Busy)?;
-    let look = move |node: &Node, reporter: &Reporter, now: Moment| {
-        let me = node.membership().me();
-        let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
-        let (mut missing, mut down) = (Vec::new(), Vec::new());
-        for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
-            let shown =
-                ReachMember { name: reporter.name(&member.id), id: member.id, state: state(member.state) };
-            match member.state {
-                _ if reached.asked.contains(&member.id) => missing.push(shown),
-                Standing::Down | Standing::Stopped => down.push(shown),
-                // It came after the call.
-                Standing::Alive | Standing::Suspect => {}
-            }
-        }
-        for members in [&mut missing, &mut down] {
-            members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-        }
-        let is_meant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
-        let answers = reached.reports.into_iter().map(|(mut report, after)| {
-            report.unheard.retain(|unheard| is_meant(&unheard.id));
-            answer(reporter, report, after)
-        });
-        let mut answers: Vec<ReachAnswer> = answers.collect();
-        answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
-        Reach { after_ms: reached.after.as_secs_f64() * 1_000.0, answers, missing, down }
-    };
-    Ok(Reply(engine.query(look).await?))
-}
-
-fn answer(reporter: &Reporter, report: Report, after: Duration) -> ReachAnswer {
-    let unheard = report.unheard.into_iter().map(|unheard| Unheard {
-        name: reporter.name(&unheard.id),
-        id: unheard.id,
-        why: match unheard.why {
-            chinwag_membership::Hindrance::Silent => Hindrance::Silent,
-            chinwag_membership::Hindrance::Unconnected => Hindrance::Unconnected,
-            chinwag_membership::Hindrance::Down => Hindrance::Down,
-        },
-    });
-    ReachAnswer {
-        name: reporter.name(&report.by),
-        id: report.by,
-        after_ms: after.as_secs_f64() * 1_000.0,
-        hears: report.heard,
-        unheard: unheard.collect(),
-        more: report.more,
-    }
-}
-
-fn explained(node: &Node, reporter: &Reporter, now: Moment, member: Member) -> Explained {
-    let membership = node.membership();
-    let evidence = membership.evidence(&member.id).map(|noted| clue(reporter, now, noted)).collect();
-    // A member on this machine answers without a network.
-    let is_here = address::is_here(&member.addresses, &membership.record().statement().addresses);
-    let problems = silence(node, reporter, now).filter(|_| !is_here).into_iter().collect();
-    Explained { phi_down: membership.phi_down(), problems, evidence, member }
-}
-
-fn clue(reporter: &Reporter, now: Moment, noted: &Noted) -> Clue {
-    let ago = |moment: Moment| now.since(moment).as_millis() as u64;
-    let what = match &noted.evidence {
-        Evidence::EngineError { rto } => ClueKind::EngineError { rto_ms: rto.as_secs_f64() * 1_000.0 },
-        Evidence::Broken => ClueKind::Broken,
-        Evidence::NotReached(why) => ClueKind::NotReached {
-            why: match why {
-                DialFailure::Refused => "refused",
-                DialFailure::TimedOut => "timed_out",
-                DialFailure::Denied(_) => "denied",
-                DialFailure::Other => "other",
-            }
-            .to_owned(),
-        },
-        Evidence::Asked(ids) => ClueKind::Asked { members: ids.iter().map(|id| reporter.name(id)).collect() },
-        Evidence::Found { by, found } => ClueKind::Found {
-            by: reporter.name(by),
-            found: match found {
-                Found::Life => "life",
-                Found::Silent => "silent",
-                Found::Refused => "refused",
-            }
-            .to_owned(),
-        },
-        Evidence::Told { by, phi } => ClueKind::Told { by: reporter.name(by), phi: *phi },
-        Evidence::Accused { state: of, by, phi } => {
-            ClueKind::Accused { state: state(*of), by: reporter.name(by), phi: *phi }
-        }
-        Evidence::GivenUp { silent } => ClueKind::GivenUp { silent_ms: silent.as_millis() as u64 },
-        Evidence::Voided => ClueKind::Voided,
-        Evidence::Offline => ClueKind::Offline,
-        Evidence::Answered => ClueKind::Answered,
-        Evidence::Alive(incarnation) => ClueKind::Alive { incarnation: incarnation.get() },
-        Evidence::Vouched => ClueKind::Vouched,
-        Evidence::Stopped => ClueKind::Stopped,
-    };
-    Clue { first_ms: ago(noted.first), last_ms: ago(noted.last), times: noted.times, what }
 }
 
 #[cfg(test)]
@@ -342,18 +181,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_in_use_is_shown_with_the_port_that_takes_connections() {
+    fn the_displayed_address_has_the_listening_port() {
         let address = |text: &str| text.parse::<Address>().unwrap();
         let announced =
             ["/ip4/192.168.50.2/tcp/7171", "/ip4/192.168.50.2/udp/7171/quic-v1", "/ip4/100.64.0.2/tcp/7171"]
                 .map(address);
-        assert_eq!(in_use(&announced, None), Some(announced[0]));
-        assert_eq!(in_use(&[], None), None);
-        let dialled_us = address("/ip4/100.64.0.2/tcp/49152");
-        assert_eq!(in_use(&announced, Some(dialled_us)), Some(announced[2]));
+        assert_eq!(display_address(&announced, None), Some(announced[0]));
+        assert_eq!(display_address(&[], None), None);
+        let inbound = address("/ip4/100.64.0.2/tcp/49152");
+        assert_eq!(display_address(&announced, Some(inbound)), Some(announced[2]));
         let by_quic = address("/ip4/192.168.50.2/udp/40000/quic-v1");
-        assert_eq!(in_use(&announced, Some(by_quic)), Some(announced[1]));
+        assert_eq!(display_address(&announced, Some(by_quic)), Some(announced[1]));
         let behind_nat = address("/ip4/203.0.113.9/tcp/50000");
-        assert_eq!(in_use(&announced, Some(behind_nat)), Some(behind_nat));
+        assert_eq!(display_address(&announced, Some(behind_nat)), Some(behind_nat));
     }
 }

@@ -1,19 +1,36 @@
-//! Operations that the HTTP API and [`Handle`](crate::Handle) share.
+//! The operations of a daemon, shared by the HTTP API and the library.
+//!
+//! An operation has the shape `async fn(&State, Request) -> Result<Reply, Failure>`, and enforces all rules of its request:
+//! membership, role and limits. Its caller only converts the request and the reply.
+//!
+//! An operation gets the engine in one of two ways:
+//! - [`State::member_engine`] refuses on a node that was evicted, has left, or whose grant has expired. Such a node's state is
+//!   stale, and its writes reach no member. This is the default.
+//! - [`State::engine`] is for operations that describe or maintain the daemon itself, export its keys, or restore its membership.
+//!
+//! [`State::member_engine`]: crate::engine::State::member_engine
+//! [`State::engine`]: crate::engine::State::engine
 
 pub(crate) mod convergence;
 pub(crate) mod dht;
 pub(crate) mod diff;
+pub(crate) mod evict;
+pub(crate) mod explain;
 pub(crate) mod grants;
 pub(crate) mod history;
-pub(crate) mod inviting;
+pub(crate) mod invite;
 pub(crate) mod join;
+pub(crate) mod key;
 pub(crate) mod lab;
 pub(crate) mod leave;
+mod member_name;
 pub(crate) mod members;
 pub(crate) mod overlay;
+pub(crate) mod reach;
 pub(crate) mod read;
 pub mod snapshots;
+pub(crate) mod status;
 pub(crate) mod store;
+pub(crate) mod token;
 pub(crate) mod trace;
-pub(crate) mod unsent;
 pub(crate) mod write;

@@ -1,23 +1,23 @@
-//! Snapshots: all keys in a file, once a day, so that `chinwag restore` can undo a mistake.
+//! Snapshots: files with all keys, from which `chinwag restore` can undo a mistake.
 //!
 //! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as `chinwag export`
-//! prints it. Keys are read page by page while the daemon works, so each line is true at its own moment. No snapshot is
-//! taken while the state is the same as in the newest.
+//! prints it. Keys are read page by page while the daemon runs, so a snapshot is not atomic. A snapshot that equals
+//! the previous one is discarded.
 //!
-//! Kept are the snapshots of the last 24 hours, the newest of each of seven days, and that of each of the four weeks before,
-//! together 4 GiB at most. A snapshot that would leave less than 1 GiB on the disk is not finished.
+//! Retention keeps all snapshots of the last 24 hours, then one a day for seven days, then one a week for four weeks, up to
+//! 4 GiB in total. A snapshot is abandoned if less than 1 GiB of the disk is free.
 //!
 //! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
 //! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
 
 use crate::engine::State;
 use crate::events::LogEvent;
-use crate::http;
+use crate::ops::read;
 use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Encoder, Verifier};
-use chinwag_api::{Failure, Kind, SnapshotTaken};
+use chinwag_api::{CellsQuery, Failure, Kind, SnapshotTaken};
+use chinwag_base::WallTime;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
-use chinwag_base::{Moment, WallTime};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
 use jiff::Timestamp;
@@ -31,29 +31,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The time between two snapshots.
-const EVERY: Duration = Duration::from_secs(24 * 3_600);
-/// How often it is checked whether a snapshot is due. A daemon that has just started has other work first.
-const LOOK_EVERY: Duration = Duration::from_secs(600);
-/// The pause after a snapshot that could not be taken.
-const RETRY_EVERY: Duration = Duration::from_secs(3_600);
-/// Pause between two pages, in which the node handles everything else.
-const PAUSE: Duration = Duration::from_millis(2);
-/// Snapshots of the last 24 hours that are kept.
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+/// Delay between two pages, in which the node serves other requests.
+const PAGE_DELAY: Duration = Duration::from_millis(2);
+/// Maximum number of snapshots kept from the last 24 hours.
 const RECENT_MAX: usize = 24;
-/// Days of which the newest snapshot is kept.
+/// Number of daily snapshots kept.
 const DAYS: usize = 7;
-/// Weeks before these days of which the newest snapshot is kept.
+/// Number of weekly snapshots kept, before the daily ones.
 const WEEKS: usize = 4;
 
-/// A snapshot that is dated further ahead is in the future. Names run ahead a little if several are taken in one second.
+/// Tolerance for snapshots dated in the future. Names run slightly ahead if several snapshots are taken in one second.
 const AHEAD_MS_MAX: u64 = 3_600_000;
 
 const DIR: &str = "snapshots";
 const SUFFIX: &str = ".jsonl";
-const NAME: &str = "%Y-%m-%d-%H%M%S";
+const NAME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
 /// A snapshot that is being written, or that a crash has interrupted.
-const UNFINISHED: &str = "unfinished";
+const TEMP_FILE: &str = "unfinished";
 
 /// A snapshot on the disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -63,7 +58,7 @@ pub struct Snapshot {
     /// The file.
     #[serde(rename = "file")]
     pub path: PathBuf,
-    /// When it was taken, to the second.
+    /// The time of the snapshot, to the second.
     #[serde(rename = "taken_unix_ms")]
     pub at: WallTime,
     /// The size of the file.
@@ -74,7 +69,7 @@ impl Snapshot {
     /// Reads the file and verifies its checksums.
     ///
     /// # Errors
-    /// `InvalidData` if it has changed since it was written; otherwise the system's.
+    /// `InvalidData` if the file has changed since it was written, or the error of reading it.
     pub(crate) fn verify(&self) -> io::Result<()> {
         let invalid = |damage: Damage| io::Error::new(io::ErrorKind::InvalidData, damage);
         let mut verifier = Verifier::default();
@@ -114,56 +109,40 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
 }
 
 fn sort(snapshots: &mut [Snapshot], now: WallTime) {
-    snapshots.sort_by_key(|one| (one.at > now.plus_ms(AHEAD_MS_MAX), std::cmp::Reverse(one.at)));
+    snapshots
+        .sort_by_key(|snapshot| (snapshot.at > now.plus_ms(AHEAD_MS_MAX), std::cmp::Reverse(snapshot.at)));
 }
 
 fn taken_at(name: &str) -> Option<WallTime> {
-    let at = jiff::civil::DateTime::strptime(NAME, name).ok()?.to_zoned(TimeZone::UTC).ok()?;
+    let at = jiff::civil::DateTime::strptime(NAME_FORMAT, name).ok()?.to_zoned(TimeZone::UTC).ok()?;
     Some(WallTime::from_unix_ms(at.timestamp().as_millisecond().try_into().ok()?))
 }
 
-fn time_of(at: WallTime) -> Timestamp {
+fn timestamp(at: WallTime) -> Timestamp {
     Timestamp::from_millisecond(at.unix_ms() as i64).unwrap_or_default()
 }
 
-/// Takes a snapshot a day, as long as the daemon runs.
-pub(crate) async fn keep(shared: Arc<State>) {
-    let mut next = Moment::ZERO;
-    loop {
-        sleep(LOOK_EVERY).await;
-        if clock::now() < next || !is_due(&shared, clock::wall()) {
-            continue;
-        }
-        next = clock::now() + EVERY;
-        if let Err(failure) = take(&shared).await {
-            let why = failure.to_string();
-            shared.events().emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", why));
-            next = clock::now() + RETRY_EVERY;
-        }
-    }
-}
-
-/// Whether the newest snapshot is a day old. One from the future was taken while the clock was wrong.
-fn is_due(shared: &State, now: WallTime) -> bool {
-    let newest = list(shared.data_dir().path()).ok().and_then(|all| Some(all.first()?.at));
-    newest.is_none_or(|at| at.unix_ms().abs_diff(now.unix_ms()) >= EVERY.as_millis() as u64)
-}
-
-/// Takes a snapshot now, unless the newest one has the same content.
+/// Takes a snapshot, unless the newest one has the same content. Dropping the future doesn't interrupt it.
 ///
 /// # Errors
-/// `storage` if the disk has too little space or refuses. Nothing is left behind then.
-pub(crate) async fn take(shared: &State) -> Result<SnapshotTaken, Failure> {
-    let _alone = shared.locks().snapshot.lock().await;
-    let dir = shared.data_dir().path().join(DIR);
-    let unfinished = dir.join(UNFINISHED);
-    let taken = write(shared, &dir, &unfinished).await;
-    // It has been renamed, or is of no use.
-    let _ = fs::remove_file(&unfinished);
+/// `storage` if the disk has too little space or fails. No partial file remains.
+pub(crate) async fn take(state: &Arc<State>) -> Result<SnapshotTaken, Failure> {
+    let task = tokio::spawn(take_exclusive(state.clone()));
+    task.await
+        .map_err(|e| Failure::new(Kind::Internal, "the snapshot task panicked").because(e.to_string()))?
+}
+
+async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
+    let _guard = state.locks().snapshot.lock().await;
+    let dir = state.data_dir().path().join(DIR);
+    let temp = dir.join(TEMP_FILE);
+    let taken = write(&state, &dir, &temp).await;
+    // The file has been renamed, or is incomplete or a duplicate.
+    let _ = fs::remove_file(&temp);
     let taken = taken?;
     if !taken.unchanged {
         let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
-        shared.events().emit(
+        state.events().emit(
             LogEvent::new(Level::Info, "snapshot.taken")
                 .with("name", name.as_str())
                 .with("keys", keys)
@@ -173,20 +152,22 @@ pub(crate) async fn take(shared: &State) -> Result<SnapshotTaken, Failure> {
     Ok(taken)
 }
 
-async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<SnapshotTaken, Failure> {
-    let failed = |error: io::Error| refused(error.to_string());
+async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, Failure> {
+    let failed = |error: io::Error| snapshot_failed(error.to_string());
     create_private_dir_all(dir).map_err(failed)?;
-    let file = chinwag_os::fs::open_private(unfinished).map_err(failed)?;
+    let file = chinwag_os::fs::open_private(temp).map_err(failed)?;
     file.set_len(0).map_err(failed)?;
     let mut lines = BufWriter::new(file);
     let (mut encoder, mut keys, mut bytes, mut after) = (Encoder::default(), 0, 0, None);
     loop {
         let free = free_bytes(dir).unwrap_or(u64::MAX);
         if free < SNAPSHOT_FREE_BYTES_MIN {
-            return Err(refused(format!("only {} are free on the disk", crate::doctor::size(free))));
+            return Err(snapshot_failed(format!(
+                "only {} are free on the disk",
+                chinwag_api::human::size(free)
+            )));
         }
-        let engine = shared.engine().await?;
-        let page = http::page(&engine, String::new(), after, false, u32::MAX).await?;
+        let page = read::cells(state, CellsQuery { after, ..CellsQuery::default() }).await?;
         let mut text = encoder.push(&page.cells);
         if page.next.is_none() {
             text += &std::mem::take(&mut encoder).finish();
@@ -195,46 +176,49 @@ async fn write(shared: &State, dir: &Path, unfinished: &Path) -> Result<Snapshot
         bytes += text.len() as u64;
         keys += page.cells.len() as u64;
         if bytes > SNAPSHOTS_BYTES_MAX {
-            return Err(refused(format!("all keys take more than {} MiB", SNAPSHOTS_BYTES_MAX >> 20)));
+            return Err(snapshot_failed(format!(
+                "all keys take more than {} MiB",
+                SNAPSHOTS_BYTES_MAX >> 20
+            )));
         }
         after = page.next;
         if after.is_none() {
             break;
         }
-        sleep(PAUSE).await;
+        sleep(PAGE_DELAY).await;
     }
     let file = lines.into_inner().map_err(|error| failed(error.into_error()))?;
-    let (dir, unfinished) = (dir.to_owned(), unfinished.to_owned());
-    let data = shared.data_dir().path().to_owned();
+    let (dir, temp) = (dir.to_owned(), temp.to_owned());
+    let data = state.data_dir().path().to_owned();
     let finished = tokio::task::spawn_blocking(move || {
         file.sync_all()?;
         let before = list(&data)?;
         if let Some(newest) = before.first().filter(|newest| newest.bytes == bytes)
-            && hash_of(&newest.path)? == hash_of(&unfinished)?
+            && hash_of(&newest.path)? == hash_of(&temp)?
         {
             return Ok((newest.name.clone(), true));
         }
         let at = next_time(&before, clock::wall());
-        let name = time_of(at).strftime(NAME).to_string();
-        fs::rename(&unfinished, dir.join(format!("{name}{SUFFIX}")))?;
+        let name = timestamp(at).strftime(NAME_FORMAT).to_string();
+        fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
         sync_dir(&dir)?;
-        for old in expendable(&list(&data)?) {
+        for old in expired(&list(&data)?) {
             fs::remove_file(&old.path)?;
         }
         Ok((name, false))
     });
-    let finished = finished.await.map_err(|error| refused(error.to_string()))?;
+    let finished = finished.await.map_err(|error| snapshot_failed(error.to_string()))?;
     let (name, unchanged) = finished.map_err(failed)?;
     Ok(SnapshotTaken { name, keys, bytes, unchanged })
 }
 
 /// The time of a new snapshot: `now`, or just after the newest that isn't dated in the future.
 fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
-    let present = snapshots.iter().map(|one| one.at).filter(|at| *at <= now.plus_ms(AHEAD_MS_MAX));
+    let present = snapshots.iter().map(|snapshot| snapshot.at).filter(|at| *at <= now.plus_ms(AHEAD_MS_MAX));
     present.map(|at| at.plus_ms(1_000)).fold(now, WallTime::max)
 }
 
-fn refused(why: String) -> Failure {
+fn snapshot_failed(why: String) -> Failure {
     Failure::new(Kind::Storage, "no snapshot could be taken").because(why)
 }
 
@@ -242,34 +226,34 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
     Ok(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize())
 }
 
-/// The snapshots to remove. They are sorted, the newest first, which is always kept. If room is short, those of days come before
-/// those of weeks, and further ones of the last day come last.
-fn expendable(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
+/// Selects the snapshots to delete from a list that is sorted newest first. The newest is always kept. Within the size limit,
+/// daily snapshots have priority over weekly ones, and those over further ones of the last 24 hours.
+fn expired(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     // The last day ends with the second newest, because the newest may have a wrong date.
-    let end = snapshots.get(1).map(|one| one.at).unwrap_or_default();
+    let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
     let (mut days, mut weeks, mut kept) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-    for (number, snapshot) in snapshots.iter().enumerate() {
-        let date = time_of(snapshot.at).to_zoned(TimeZone::UTC).date();
+    for (index, snapshot) in snapshots.iter().enumerate() {
+        let date = timestamp(snapshot.at).to_zoned(TimeZone::UTC).date();
         let week = date.iso_week_date();
         let age_ms = end.unix_ms().saturating_sub(snapshot.at.unix_ms());
         if days.len() < DAYS && days.insert(date) {
-            kept.push((0, number));
+            kept.push((0, index));
         } else if !days.contains(&date) && weeks.len() < WEEKS && weeks.insert((week.year(), week.week())) {
-            kept.push((1, number));
-        } else if number < RECENT_MAX && age_ms < EVERY.as_millis() as u64 {
-            kept.push((2, number));
+            kept.push((1, index));
+        } else if index < RECENT_MAX && age_ms < DAY.as_millis() as u64 {
+            kept.push((2, index));
         }
     }
     kept.sort();
-    let mut room = SNAPSHOTS_BYTES_MAX;
-    kept.retain(|(_, number)| {
-        let bytes = snapshots[*number].bytes;
-        let is_kept = *number == 0 || bytes <= room;
-        room = room.saturating_sub(if is_kept { bytes } else { 0 });
+    let mut budget = SNAPSHOTS_BYTES_MAX;
+    kept.retain(|(_, index)| {
+        let bytes = snapshots[*index].bytes;
+        let is_kept = *index == 0 || bytes <= budget;
+        budget = budget.saturating_sub(if is_kept { bytes } else { 0 });
         is_kept
     });
-    let is_kept = |number: usize| kept.iter().any(|(_, kept)| *kept == number);
-    snapshots.iter().enumerate().filter(|(number, _)| !is_kept(*number)).map(|(_, one)| one).collect()
+    let is_kept = |index: usize| kept.iter().any(|(_, kept)| *kept == index);
+    snapshots.iter().enumerate().filter(|(index, _)| !is_kept(*index)).map(|(_, snapshot)| snapshot).collect()
 }
 
 #[cfg(test)]
@@ -281,40 +265,41 @@ mod tests {
 
     fn snapshot(hours_ago: u64, bytes: u64) -> Snapshot {
         let at = WallTime::from_unix_ms(NOON - hours_ago * HOUR_MS);
-        let name = time_of(at).strftime(NAME).to_string();
+        let name = timestamp(at).strftime(NAME_FORMAT).to_string();
         Snapshot { path: format!("{name}{SUFFIX}").into(), at, name, bytes }
     }
 
     fn kept(snapshots: &[Snapshot]) -> Vec<u64> {
-        let gone = expendable(snapshots);
-        let kept = snapshots.iter().filter(|one| !gone.contains(one));
-        kept.map(|one| (NOON - one.at.unix_ms()) / HOUR_MS).collect()
+        let removed = expired(snapshots);
+        let kept = snapshots.iter().filter(|snapshot| !removed.contains(snapshot));
+        kept.map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS).collect()
     }
 
     #[test]
-    fn a_name_is_the_time_in_utc() {
-        let one = snapshot(0, 1);
-        assert_eq!(one.name, "2027-01-15-120000");
-        assert_eq!(taken_at(&one.name), Some(one.at));
+    fn a_snapshot_is_named_after_its_time_in_utc() {
+        let snapshot = snapshot(0, 1);
+        assert_eq!(snapshot.name, "2027-01-15-120000");
+        assert_eq!(taken_at(&snapshot.name), Some(snapshot.at));
         assert_eq!(taken_at("2027-01-15"), None);
     }
 
     #[test]
-    fn seven_days_and_the_four_weeks_before_are_kept() {
+    fn retention_keeps_seven_daily_and_four_weekly_snapshots() {
         let mut all = Vec::new();
         for hours_ago in (0..100).map(|day| 24 * day).rev() {
             all.insert(0, snapshot(hours_ago, 1));
-            let gone: Vec<Snapshot> = expendable(&all).into_iter().cloned().collect();
-            all.retain(|one| !gone.contains(one));
+            let removed: Vec<Snapshot> = expired(&all).into_iter().cloned().collect();
+            all.retain(|snapshot| !removed.contains(snapshot));
         }
-        let days: Vec<u64> = all.iter().map(|one| (NOON - one.at.unix_ms()) / HOUR_MS / 24).collect();
+        let days: Vec<u64> =
+            all.iter().map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS / 24).collect();
         assert_eq!(days[..DAYS], [0, 1, 2, 3, 4, 5, 6]);
         assert_eq!(days.len(), DAYS + WEEKS, "{days:?}");
         assert!(days[DAYS + 1..].windows(2).all(|pair| pair[1] - pair[0] == 7), "{days:?}");
     }
 
     #[test]
-    fn all_of_the_last_day_are_kept_and_later_only_its_newest() {
+    fn retention_keeps_all_snapshots_of_the_last_24_hours() {
         let hourly: Vec<Snapshot> = (0..40).map(|hour| snapshot(hour, 1)).collect();
         let kept = kept(&hourly);
         assert_eq!(kept[..24], (0..24).collect::<Vec<_>>());
@@ -326,14 +311,14 @@ mod tests {
         let noon = WallTime::from_unix_ms(NOON);
         let ahead = Snapshot { at: noon.plus_ms(9_000 * HOUR_MS), ..snapshot(0, 2) };
         let mut all = vec![ahead.clone(), snapshot(1, 1), snapshot(2, 1), snapshot(30, 1)];
-        assert_eq!(expendable(&all).len(), 0);
+        assert_eq!(expired(&all).len(), 0);
         sort(&mut all, noon);
         assert_eq!((all.last(), next_time(&all, noon)), (Some(&ahead), noon));
         assert_eq!(next_time(&[snapshot(0, 1)], noon), noon.plus_ms(1_000));
     }
 
     #[test]
-    fn together_they_have_a_limit_and_older_days_come_before_more_of_today() {
+    fn the_size_limit_prefers_daily_snapshots_to_recent_ones() {
         let today = (0..12).map(|hour| snapshot(hour, SNAPSHOTS_BYTES_MAX / 8));
         let all: Vec<Snapshot> =
             today.chain((1..5).map(|day| snapshot(24 * day, SNAPSHOTS_BYTES_MAX / 8))).collect();

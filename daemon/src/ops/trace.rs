@@ -1,25 +1,23 @@
-//! The way of a write to each member.
+//! Traces the path that a write took to each member.
 
-use super::read::{bad_path, parse_field};
+use super::key::parse_field;
+use crate::engine::State;
 use crate::events::Reporter;
 use crate::events::names::in_command;
-use crate::events::reporter::arrival;
-use crate::http::{Answered, Daemon, Reply};
+use crate::events::observe::arrival;
 use crate::store::convert::dot_text;
-use axum::extract::State;
-use axum::http::Uri;
-use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath, paths};
+use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
 use chinwag_base::NodeId;
 use chinwag_gossip::{Footprint, TraceError};
-use chinwag_node::{Node, Reply as Answer};
+use chinwag_node::{Node, Reply};
 
-pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
-    let (key, field) = paths::trace_of(uri.path()).ok_or_else(bad_path)?;
-    let key = parse_field(&key, &field)?;
-    let engine = daemon.engine().await?;
+/// Asks all connected members how the latest write to a key or field reached them.
+pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<Trace, Failure> {
+    let engine = state.member_engine().await?;
+    let key = parse_field(key, field)?;
     let wanted = key.clone();
-    let ask = |request| chinwag_gossip::Input::Trace { request, key: wanted };
-    let Answer::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(ask).await? else {
+    let input = |request| chinwag_gossip::Input::Trace { request, key: wanted };
+    let Reply::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(input).await? else {
         unreachable!("`Trace` is answered by `Traced`")
     };
     let traced = traced.map_err(|why| match why {
@@ -31,10 +29,10 @@ pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
                 in_command(&key)
             )),
     })?;
-    let look = move |_: &Node, reporter: &Reporter, _| {
+    let with_names = move |_: &Node, reporter: &Reporter, _| {
         let writer = traced.dot.replica.node;
         let mut members: Vec<TraceMember> =
-            traced.members.iter().map(|(id, said)| member(reporter, *id, *said)).collect();
+            traced.members.iter().map(|(id, report)| trace_member(reporter, *id, *report)).collect();
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
         Trace {
             key: traced.key.to_string(),
@@ -45,11 +43,11 @@ pub(crate) async fn trace(State(daemon): Daemon, uri: Uri) -> Answered<Trace> {
             members,
         }
     };
-    Ok(Reply(engine.query(look).await?))
+    Ok(engine.query(with_names).await?)
 }
 
-fn member(reporter: &Reporter, id: NodeId, said: Footprint) -> TraceMember {
-    let (path, from, arrived) = match said {
+fn trace_member(reporter: &Reporter, id: NodeId, report: Footprint) -> TraceMember {
+    let (path, from, arrived) = match report {
         Footprint::Came(arrived) => {
             let (path, from) = arrival(arrived.path);
             (path, from, Some(arrived))

@@ -6,10 +6,10 @@ pub(crate) mod health;
 pub(crate) mod hook;
 pub(crate) mod meeting;
 mod runtime_dir;
+mod snapshots;
 pub(crate) mod unattended;
 
 use crate::engine::State;
-use crate::ops::snapshots;
 use std::sync::Arc;
 use tokio::task::JoinHandle;
 
@@ -29,7 +29,7 @@ pub(crate) fn spawn_all(state: &Arc<State>) -> Vec<JoinHandle<()>> {
         tasks.push(tokio::spawn(runtime_dir::scan(state.clone(), dir)));
     }
     if config.snapshots {
-        tasks.push(tokio::spawn(snapshots::keep(state.clone())));
+        tasks.push(tokio::spawn(snapshots::take_daily(state.clone())));
     }
     if let Some(path) = config.invite_to.clone() {
         tasks.push(tokio::spawn(unattended::keep_invite(state.clone(), path)));

@@ -10,8 +10,8 @@ use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind, Problems};
 use crate::events::EventSink;
 use crate::events::LogEvent;
-use crate::http;
 use crate::net::transport::identify;
+use crate::ops::invite;
 use crate::ops::join::has_overlay;
 use crate::store::data_dir::{Credentials, DataDir, replace};
 use crate::store::state::Offer;
@@ -128,7 +128,7 @@ pub(crate) async fn keep_invite(daemon: Arc<State>, path: PathBuf) {
 }
 
 async fn renew(daemon: &Arc<State>, path: &Path) -> Result<(), Failure> {
-    let invite = http::make_invite(daemon, INVITE_USES_MAX, INVITE_LIFE, Offer::MEMBER).await?;
+    let invite = invite::create(daemon, INVITE_USES_MAX, INVITE_LIFE, Offer::MEMBER).await?;
     replace(path, format!("{invite}\n").as_bytes()).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })

@@ -6,11 +6,11 @@
 use crate::hung::Member;
 use crate::scratch::{self, Store};
 use anyhow::{Context as _, Result, ensure};
+use chinwag_api::{Bytes, DhtCellQuery, DhtOp, DhtWrite};
 use chinwag_base::address::Transport;
-use chinwag_base::{Address, Invite, Key, Name, Value};
+use chinwag_base::{Address, Invite, Name, Value};
 use chinwag_daemon::config::{JoinBy, Listen};
 use chinwag_daemon::{Config, Daemon, Handle};
-use chinwag_dht::{Ask, Edit, Outcome, RecordKey};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -24,16 +24,24 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Number of daemons that join at the same time; more would only wait for each other on few cores.
 const JOINING_MAX: usize = 8;
+/// Timeout of one put or get.
+const TIMEOUT_MS: Option<u64> = Some(10_000);
 
 /// Puts a record, and waits until a majority of its owners have stored it.
 ///
 /// # Errors
 /// The daemon's error.
 pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String> {
-    let (key, value) = (parse(key)?, Value::new(value).map_err(|error| error.to_string())?);
-    let ask = Ask::Put { key, edit: Edit::Set(value), expires: None, quorum: None };
-    let reply = daemon.dht(ask).await.map_err(|error| error.to_string())?;
-    reply.result.map(drop).map_err(|error| error.to_string())
+    let op = DhtOp::Set { value: Bytes::from(&Value::new(value).map_err(|error| error.to_string())?) };
+    let request = DhtWrite {
+        key: key.to_owned(),
+        op,
+        expires_ms: None,
+        quorum: None,
+        timeout_ms: TIMEOUT_MS,
+        trace: false,
+    };
+    daemon.dht_write(request).await.map(drop).map_err(|error| error.to_string())
 }
 
 /// Gets a record, with answers from a majority of its owners.
@@ -41,17 +49,8 @@ pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String>
 /// # Errors
 /// The daemon's error, or that the record doesn't exist.
 pub async fn get(daemon: &Handle, key: &str) -> Result<(), String> {
-    let ask = Ask::Get { key: RecordKey::Cell(parse(key)?), quorum: None };
-    let reply = daemon.dht(ask).await.map_err(|error| error.to_string())?;
-    match reply.result {
-        Ok(Outcome::Found(Some(_))) => Ok(()),
-        Ok(_) => Err("not found".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn parse(key: &str) -> Result<Key, String> {
-    key.parse().map_err(|error: chinwag_base::key::KeyError| error.to_string())
+    let query = DhtCellQuery { timeout_ms: TIMEOUT_MS, ..DhtCellQuery::default() };
+    daemon.dht_get(key, query).await.map(drop).map_err(|error| error.to_string())
 }
 
 /// An overlay of daemons.

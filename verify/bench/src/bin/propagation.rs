@@ -178,7 +178,7 @@ async fn times(daemons: &[Arc<Handle>], args: &Args) -> Result<Times> {
 type Sighting = Result<(String, Instant), String>;
 
 async fn watch(daemon: Arc<Handle>, tell: mpsc::Sender<Sighting>) {
-    let mut changes = daemon.changes();
+    let Ok(mut changes) = daemon.changes().await else { return };
     // The daemon ends when its last handle is dropped.
     drop(daemon);
     while let Some(told) = changes.next().await {

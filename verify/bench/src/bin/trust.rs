@@ -245,7 +245,7 @@ async fn repeat(network: Network, to: NodeId, message: Message) {
 
 /// Records, for one turn, the time from each request at `writer` until `reader` shows the write.
 async fn time_writes(writer: &Handle, reader: &Handle, latencies: &mut Latencies) -> Result<()> {
-    let (mut changes, begun) = (reader.changes(), Instant::now());
+    let (mut changes, begun) = (reader.changes().await?, Instant::now());
     while begun.elapsed() < TURN {
         let asked = Instant::now();
         write(writer, 0..1).await?;

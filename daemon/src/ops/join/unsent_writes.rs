@@ -1,14 +1,14 @@
 //! The writes of a removed member that never reached the overlay.
 //!
 //! A machine that joins again starts from the overlay's state, because a thief may have made its last writes. The keys that
-//! contain such writes go to a file in the format of `chinwag export`, for a person to review and import. Which writes the overlay
+//! contain such writes are saved in the format of `chinwag export`, for a person to review and import. Which writes the overlay
 //! lacks is known only after the join, when the old store is closed. So all keys that this node wrote are saved first, and the
 //! file is reduced afterwards.
 
 use crate::engine::Engine;
 use crate::events::Reporter;
-use crate::http;
-use chinwag_api::{Cell, Failure, Kind, Unsent, export};
+use crate::ops::read::cells_of;
+use chinwag_api::{Cell, CellsQuery, Failure, Kind, Unsent, export};
 use chinwag_base::Key;
 use chinwag_crdt::Dot;
 use chinwag_node::Node;
@@ -16,20 +16,20 @@ use chinwag_os::fs::replace;
 use std::path::{Path, PathBuf};
 
 /// The keys that contain writes of this node, each with the dots of these writes.
-pub(crate) struct OwnWrites {
+pub(super) struct UnsentWrites {
     file: PathBuf,
     keys: Vec<(Cell, Vec<Dot>)>,
 }
 
-impl OwnWrites {
-    /// Reads them from the engine of the removed member, whose data directory is `dir`.
-    pub(crate) async fn read(engine: &Engine, dir: &Path) -> Result<Self, Failure> {
+impl UnsentWrites {
+    /// Collects all keys that the removed member has written. `dir` is its data directory.
+    pub(super) async fn collect(engine: &Engine, dir: &Path) -> Result<Self, Failure> {
         let me = engine.id();
         let (mut keys, mut after) = (Vec::new(), None);
         loop {
-            let page = http::page(engine, String::new(), after, false, u32::MAX).await?;
+            let page = cells_of(engine, CellsQuery { after, ..CellsQuery::default() }).await?;
             after = page.next;
-            let written_here = move |node: &Node, _: &Reporter, _| {
+            let with_own_writes = move |node: &Node, _: &Reporter, _| {
                 let with_dots = |cell: Cell| {
                     let key: Key = cell.key.parse().ok()?;
                     let writes = node.gossip().replica().writes_in(&key);
@@ -38,15 +38,15 @@ impl OwnWrites {
                 };
                 page.cells.into_iter().filter_map(with_dots).collect::<Vec<_>>()
             };
-            keys.extend(engine.query(written_here).await?);
+            keys.extend(engine.query(with_own_writes).await?);
             if after.is_none() {
-                return Ok(OwnWrites { file: dir.join(format!("unsent-{me}.jsonl")), keys });
+                return Ok(UnsentWrites { file: dir.join(format!("unsent-{me}.jsonl")), keys });
             }
         }
     }
 
     /// Writes the file durably, unless there are no keys.
-    pub(crate) fn save(&self) -> Result<(), Failure> {
+    pub(super) fn save(&self) -> Result<(), Failure> {
         if self.keys.is_empty() {
             return Ok(());
         }
@@ -54,15 +54,15 @@ impl OwnWrites {
         replace(&self.file, lines.as_bytes()).map_err(|error| self.failure(&error))
     }
 
-    /// Removes the keys from the file whose writes the new member's engine has, or is receiving. `None` if none are left.
-    pub(crate) async fn keep_unsent(mut self, engine: &Engine) -> Result<Option<Unsent>, Failure> {
+    /// Drops the keys whose writes the overlay has, and rewrites the file. Returns `None` if no key is left.
+    pub(super) async fn retain_missing(mut self, engine: &Engine) -> Result<Option<Unsent>, Failure> {
         if self.keys.is_empty() {
             return Ok(None);
         }
         let overlay_clock = |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
             let mut clock = replica.clock().clone();
-            // A large state is still arriving, but its clock comes first.
+            // A state transfer may still be running, but it sends its clock first.
             replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
             clock
         };

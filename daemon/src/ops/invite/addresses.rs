@@ -1,7 +1,7 @@
-//! Which of its addresses a daemon puts into an invite. A person may have to type them, and one that works is enough: members
-//! learn all the others once they are connected.
+//! Selects the addresses for an invite. A person may have to type the token, and one working address is enough, because members
+//! learn the others once they are connected.
 //!
-//! They keep the order in which they are announced ([`Host::to_announce`]), so the default route's comes first. Docker's bridge is
+//! Addresses keep the order of [`Host::to_announce`], so the default route's address is first. Docker's bridge is
 //! left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token, so they are listed only if
 //! IPv4 has no default route.
 
@@ -10,15 +10,15 @@ use chinwag_base::Address;
 use chinwag_base::address::Network;
 use std::net::IpAddr;
 
-/// IP addresses in one invite.
+/// Maximum number of IP addresses in one invite.
 const IPS_MAX: usize = 3;
 
-/// The addresses for an invite, of those that the daemon listens on.
-pub(crate) fn addresses_to_print(listening: &[Address]) -> Vec<Address> {
-    choose(listening, &Host::read())
+/// Selects among the daemon's listen addresses.
+pub(super) fn select(listening: &[Address]) -> Vec<Address> {
+    select_on(listening, &Host::read())
 }
 
-fn choose(listening: &[Address], host: &Host) -> Vec<Address> {
+fn select_on(listening: &[Address], host: &Host) -> Vec<Address> {
     let listening = &host.to_announce(listening);
     let mut ips: Vec<IpAddr> = Vec::new();
     for address in listening {
@@ -50,7 +50,7 @@ fn choose(listening: &[Address], host: &Host) -> Vec<Address> {
 mod tests {
     use super::*;
 
-    fn chosen(listening: &[&str], default: &str) -> Vec<String> {
+    fn selected(listening: &[&str], default: &str) -> Vec<String> {
         let listening: Vec<Address> = listening
             .iter()
             .flat_map(|ip| {
@@ -59,29 +59,29 @@ mod tests {
             })
             .map(|address| address.parse().unwrap())
             .collect();
-        let chosen = choose(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
-        assert!(chosen.len().is_multiple_of(2), "both transports of each: {chosen:?}");
-        chosen.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
+        let selected = select_on(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
+        assert!(selected.len().is_multiple_of(2), "both transports of each: {selected:?}");
+        selected.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
     }
 
     #[test]
     fn a_bridge_does_not_displace_the_address_of_a_host_without_ipv4() {
-        assert_eq!(chosen(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
-        assert_eq!(chosen(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
+        assert_eq!(selected(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(selected(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
     }
 
     #[test]
     fn an_invite_lists_few_addresses_that_other_machines_reach() {
         let laptop = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "::1", "2001:db8::5", "fe80::1"];
-        assert_eq!(chosen(&laptop, "192.168.1.20"), ["192.168.1.20"]);
+        assert_eq!(selected(&laptop, "192.168.1.20"), ["192.168.1.20"]);
         let with_a_vpn = ["10.8.0.3", "172.17.0.1", "192.168.1.20"];
-        assert_eq!(chosen(&with_a_vpn, "192.168.1.20"), ["192.168.1.20", "10.8.0.3"]);
-        assert_eq!(chosen(&["10.0.0.1", "172.16.0.9"], "172.16.0.9"), ["172.16.0.9", "10.0.0.1"]);
-        assert_eq!(chosen(&["172.17.0.2"], ""), ["172.17.0.2"], "a container has no other");
-        assert_eq!(chosen(&["::1", "2001:db8::5"], ""), ["2001:db8::5"]);
-        assert_eq!(chosen(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
+        assert_eq!(selected(&with_a_vpn, "192.168.1.20"), ["192.168.1.20", "10.8.0.3"]);
+        assert_eq!(selected(&["10.0.0.1", "172.16.0.9"], "172.16.0.9"), ["172.16.0.9", "10.0.0.1"]);
+        assert_eq!(selected(&["172.17.0.2"], ""), ["172.17.0.2"], "a container has no other");
+        assert_eq!(selected(&["::1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(selected(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
         let many = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"];
-        assert_eq!(chosen(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
-        assert!(choose(&[], &Host::default()).is_empty());
+        assert_eq!(selected(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
+        assert!(select_on(&[], &Host::default()).is_empty());
     }
 }

@@ -1,0 +1,60 @@
+//! Encodes replies and errors as JSON.
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use chinwag_api::schema::{Schema, to_json};
+use chinwag_api::{Failure, Kind};
+use tokio::sync::Semaphore;
+
+/// Larger JSON, such as a few hundred small operations, is parsed or encoded on a blocking thread.
+pub(super) const LARGE_JSON_BYTES: usize = 8 * 1024;
+
+/// A response with one JSON object, which names its schema.
+pub(super) struct Json<T>(pub(super) T);
+
+impl<T: Schema> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        ([(header::CONTENT_TYPE, "application/json")], to_json(&self.0) + "\n").into_response()
+    }
+}
+
+/// An error response. The failure's kind determines the status code.
+pub(super) struct ApiError(Failure);
+
+impl<E: Into<Failure>> From<E> for ApiError {
+    fn from(error: E) -> Self {
+        ApiError(error.into())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status =
+            StatusCode::from_u16(self.0.kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        (status, Json(self.0)).into_response()
+    }
+}
+
+/// The result of a handler.
+pub(super) type ApiResult = Result<Response, ApiError>;
+
+/// Converts the result of an operation to that of a handler.
+pub(super) fn json<T: Schema>(result: Result<T, Failure>) -> ApiResult {
+    Ok(Json(result?).into_response())
+}
+
+/// Runs `work` on a blocking thread if it `is_large`, because a busy tokio worker delays the sockets of clients and peers.
+///
+/// If all such threads are busy, `work` runs in place: a queued request would hold its data while it waits.
+pub(super) async fn offload<T: Send + 'static>(
+    is_large: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    static THREADS: Semaphore = Semaphore::const_new(2);
+    let Some(Ok(permit)) = is_large.then(|| THREADS.try_acquire()) else { return Ok(work()) };
+    let work = move || {
+        let _permit = permit;
+        work()
+    };
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))
+}

@@ -1,0 +1,201 @@
+//! Maps each path of the API to its operation.
+
+use super::budget::{self, Body};
+use super::extract::{Daemon, Query, Segment, invalid_path};
+use super::response::{ApiError, ApiResult, Json, LARGE_JSON_BYTES, json, offload};
+use super::{Api, metrics, sse};
+use crate::doctor;
+use crate::events::LogEvent;
+use crate::ops::read::CellRequest;
+use crate::ops::write::Batch;
+use crate::ops::{
+    self, convergence, dht, diff, evict, explain, grants, history, invite, join, lab, leave, members,
+    overlay, reach, read, snapshots, status, store,
+};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use chinwag_api::event::Level;
+use chinwag_api::json::parse;
+use chinwag_api::{
+    CellQuery, CellsQuery, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, Kind,
+    LeaveRequest, WriteRequest, paths,
+};
+use chinwag_base::key::printable;
+
+pub(super) fn router(api: Api) -> Router {
+    Router::new()
+        .merge(daemon_routes())
+        .merge(member_routes())
+        .merge(key_routes())
+        .merge(dht_routes())
+        .fallback(unknown_path)
+        .method_not_allowed_fallback(wrong_method)
+        .layer(middleware::from_fn_with_state(api.clone(), budget_and_log))
+        .with_state(api)
+}
+
+fn daemon_routes() -> Router<Api> {
+    Router::new()
+        .route(paths::ROOT, get(index))
+        .route(paths::V1, get(index))
+        .route(paths::VERSION, get(async || Json(status::version())))
+        .route(paths::STATUS, get(async |d: Daemon| json(status::status(&d).await)))
+        .route(paths::HEALTHZ, get(health))
+        .route(paths::READYZ, get(health))
+        .route(paths::METRICS, get(metrics::metrics))
+        .route(paths::EVENTS, get(sse::events))
+        .route(paths::DOCTOR, get(async |d: Daemon| json(doctor::examine(&d).await)))
+        .route(paths::CHECK, get(async |d: Daemon, Query(q)| json(doctor::check(&d, q).await)))
+        .route(paths::COMPACT, post(async |d: Daemon| json(store::compact(&d).await)))
+        .route(paths::SNAPSHOT, post(async |d: Daemon| json(snapshots::take(&d).await)))
+        .route(paths::STOP, post(async |d: Daemon, b: Body| json(overlay::stop(&d, parse(&b)?))))
+        .route(paths::LAB_CUT, post(async |d: Daemon, b: Body| json(lab::cut(&d, parse(&b)?).await)))
+}
+
+fn member_routes() -> Router<Api> {
+    let [explain, diff] = [paths::EXPLAIN, paths::DIFF].map(|path| format!("{path}/{{*name}}"));
+    Router::new()
+        .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
+        .route(paths::INVITE, post(async |d: Daemon, b: Body| json(invite::invite(&d, parse(&b)?).await)))
+        .route(paths::JOIN, post(async |d: Daemon, b: Body| json(join::join(&d, parse(&b)?).await)))
+        .route(paths::LEAVE, get(async |d: Daemon| json(leave::pending_hand_over(&d).await)).post(leave))
+        .route(paths::GRANTS, get(async |d: Daemon| json(grants::list(&d).await)))
+        .route(paths::GRANTS, post(async |d: Daemon, b: Body| json(grants::grant(&d, parse(&b)?).await)))
+        .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))
+        .route(paths::MEMBERS, get(async |d: Daemon, Query(q)| json(members::list(&d, q).await)))
+        .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
+        .route(paths::HISTORY, get(async |d: Daemon, Query(q)| json(history::history(&d, q).await)))
+        .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
+        .route(&explain, get(async |d: Daemon, Segment(name)| json(explain::explain(&d, name).await)))
+        .route(&diff, get(async |d: Daemon, Segment(name)| json(diff::diff(&d, name).await)))
+}
+
+fn key_routes() -> Router<Api> {
+    Router::new()
+        .route(paths::WRITE, post(write))
+        .route(paths::CELLS, get(cells))
+        .route(&format!("{}/{{*key}}", paths::CELLS), get(cell))
+        .route(paths::KEYS, get(async |d: Daemon, Query(q)| json(read::keys(&d, q).await)))
+        .route(paths::WATCH, get(sse::watch))
+        .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
+        .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
+}
+
+fn dht_routes() -> Router<Api> {
+    Router::new()
+        .route(paths::DHT_WRITE, post(dht_write))
+        .route(&format!("{}/{{*key}}", paths::DHT_CELLS), get(dht_cell))
+        .route(&format!("{}/{{*key}}", paths::DHT_FIND_CELL), get(find_cell))
+        .route(&format!("{}/{{hash}}", paths::DHT_FIND_BLOB), get(find_blob))
+        .route(paths::DHT_BLOBS, post(put_blob))
+        .route(&format!("{}/{{hash}}", paths::DHT_BLOBS), get(get_blob))
+        .route(paths::DHT_RECORDS, get(async |d: Daemon, Query(q)| json(dht::records(&d, q).await)))
+}
+
+async fn index() -> Json<Index> {
+    Json(Index::all())
+}
+
+async fn health(daemon: Daemon) -> Response {
+    let health = status::health(&daemon).await;
+    (if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(health)).into_response()
+}
+
+async fn leave(daemon: Daemon, body: Body) -> ApiResult {
+    let LeaveRequest { force } = parse(&body)?;
+    json(leave::leave(&daemon, force, None).await)
+}
+
+async fn write(daemon: Daemon, body: Body) -> ApiResult {
+    let is_large = body.len() > LARGE_JSON_BYTES;
+    // The closure returns the body, so that it counts against the budget until the write has finished.
+    let (batch, _body) =
+        offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
+    let reply = ops::write::write(&daemon, batch?).await?;
+    Ok((if reply.met { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(reply)).into_response())
+}
+
+async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {
+    let (key, field) = paths::cell_of(uri.path()).ok_or_else(invalid_path)?;
+    // Our own client always escapes slashes.
+    let is_own_client =
+        headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"chinwag/"));
+    let cell =
+        read::cell(&daemon, CellRequest { key, field, query, may_be_unescaped: !is_own_client }).await?;
+    Ok(offload(cell.content.bytes() > LARGE_JSON_BYTES, || Json(cell).into_response()).await?)
+}
+
+async fn cells(daemon: Daemon, Query(query): Query<CellsQuery>) -> ApiResult {
+    let page = read::cells(&daemon, query).await?;
+    Ok(offload(true, || Json(page).into_response()).await?)
+}
+
+async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
+    let (key, field) = paths::trace_of(uri.path()).ok_or_else(invalid_path)?;
+    json(ops::trace::trace(&daemon, &key, &field).await)
+}
+
+async fn dht_write(daemon: Daemon, body: Body) -> ApiResult {
+    json(dht::write(&daemon, DhtWrite::from_json(&body)?).await)
+}
+
+async fn dht_cell(daemon: Daemon, Segment(key): Segment, Query(query): Query<DhtCellQuery>) -> ApiResult {
+    json(dht::cell(&daemon, &key, query).await)
+}
+
+async fn find_cell(daemon: Daemon, Segment(key): Segment, Query(query): Query<DhtTimeQuery>) -> ApiResult {
+    json(dht::find_cell(&daemon, &key, query).await)
+}
+
+async fn find_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<DhtTimeQuery>) -> ApiResult {
+    json(dht::find_blob(&daemon, dht::parse_hash(&hash)?, query).await)
+}
+
+async fn put_blob(daemon: Daemon, Query(query): Query<DhtBlobQuery>, body: Body) -> ApiResult {
+    json(dht::put_blob(&daemon, &body, query).await)
+}
+
+async fn get_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<DhtTimeQuery>) -> ApiResult {
+    let bytes = dht::blob(&daemon, dht::parse_hash(&hash)?, query).await?;
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
+}
+
+/// Middleware that charges each response to the budget, and logs the call.
+async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let response = budget::charge(&api.responses, next.run(request).await).await;
+    let events = api.state.events();
+    if events.is_enabled(Level::Debug) {
+        let event = LogEvent::new(Level::Debug, "api.call").with("call", format!("{method} {}", uri.path()));
+        events.emit(event.with("status", response.status().as_u16()));
+    }
+    response
+}
+
+async fn unknown_path(uri: Uri) -> ApiError {
+    let path = uri.path();
+    let failure = Failure::new(Kind::NotFound, format!("the API has no path {}", printable(path)));
+    let endpoints = Index::all().endpoints.into_iter();
+    let similar = endpoints
+        .map(|endpoint| (strsim::jaro_winkler(&endpoint.path, path.trim_end_matches('/')), endpoint))
+        .filter(|(similarity, _)| *similarity > 0.9);
+    let failure = match similar.max_by(|a, b| a.0.total_cmp(&b.0)) {
+        Some((_, endpoint)) => failure.hint(format!("{} {}", endpoint.method, endpoint.path)),
+        None => failure,
+    };
+    failure.hint(format!("GET {}    lists what there is", paths::V1)).into()
+}
+
+/// The router adds the header `Allow` to this response.
+async fn wrong_method(request: Request) -> ApiError {
+    let (method, path) = (request.method(), request.uri().path());
+    let failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));
+    match Index::at(path).first() {
+        Some(endpoint) => failure.hint(format!("{} {}", endpoint.method, endpoint.path)).into(),
+        None => failure.into(),
+    }
+}

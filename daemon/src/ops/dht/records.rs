@@ -1,0 +1,76 @@
+//! Lists the DHT records that this node stores.
+
+use super::request::{record_name, unasked_names};
+use crate::engine::State;
+use crate::events::Reporter;
+use chinwag_api::dht::DHT_PAGE_MAX;
+use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind};
+use chinwag_base::WallTime;
+use chinwag_base::limits::SCAN_RECORDS_MAX;
+use chinwag_crdt::Read;
+use chinwag_dht::{Body, Held, Id, RecordKey};
+use chinwag_node::Node;
+
+/// Returns one page of the local records, in the order of their ids.
+pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<DhtRecords, Failure> {
+    let engine = state.member_engine().await?;
+    let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
+    let after = query.after.as_deref().map(parse_id).transpose()?;
+    let prefix = query.prefix.unwrap_or_default();
+    Ok(engine.query(move |node, reporter, _| page(node, reporter, after, &prefix, limit)).await?)
+}
+
+/// Scans at most [`SCAN_RECORDS_MAX`] records, because it runs on the driver's task.
+fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
+    let me = node.membership().me();
+    let unasked = unasked_names(node, reporter, node.dht().absent_holders());
+    let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
+    for (scanned, (id, entry, _)) in node.dht().store().after(after).enumerate() {
+        if scanned == SCAN_RECORDS_MAX || page.records.len() == limit {
+            return page;
+        }
+        page.next = Some(id.to_string());
+        if record_name(&entry.key).starts_with(prefix) {
+            let rank = node.dht().owners_of(&entry.key).iter().position(|owner| *owner == me);
+            page.records.push(to_row(entry, rank, reporter));
+        }
+    }
+    page.next = None;
+    page
+}
+
+fn to_row(entry: &Held, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
+    let (kind, bytes) = match &entry.body {
+        Body::Blob { len } => (DhtKind::Blob, *len as usize),
+        Body::Cell(cell) => {
+            let kind = match cell.read() {
+                None => DhtKind::Tombstone,
+                Some(Read::Register { .. }) => DhtKind::Register,
+                Some(Read::Set(_)) => DhtKind::Set,
+                Some(_) => DhtKind::Conflict,
+            };
+            (kind, cell.weight())
+        }
+    };
+    let (key, hash) = match &entry.key {
+        RecordKey::Cell(key) => (Some(key.to_string()), None),
+        RecordKey::Blob(hash) => (None, Some(*hash)),
+    };
+    DhtRow {
+        key,
+        hash,
+        kind,
+        bytes: bytes as u64,
+        rank: rank.map(|rank| rank as u64),
+        expires_unix_ms: entry.expires.map(WallTime::unix_ms),
+        publisher: reporter.name(&entry.publisher),
+    }
+}
+
+fn parse_id(text: &str) -> Result<Id, Failure> {
+    // A record id has the same text form as a blob hash.
+    let id: Result<BlobHash, _> = text.parse();
+    id.map(|id| Id::from_bytes(*id.as_bytes())).map_err(|_| {
+        Failure::new(Kind::BadRequest, "`after` is not valid").hint("pass the `next` of the page before")
+    })
+}

@@ -1,0 +1,176 @@
+//! Sends one request to the owners of a record, and converts their replies.
+
+use crate::engine::Engine;
+use crate::events::Reporter;
+use chinwag_api::{DhtAsked, DhtVerdict, Failure, Kind};
+use chinwag_base::NodeId;
+use chinwag_dht::{Ask, AskError, Asked, CellError, Outcome, RecordError, RecordKey, Refusal, Verdict};
+use chinwag_node::{Node, Reply};
+use chinwag_os::clock;
+use std::time::Duration;
+
+/// Default time for the owners to reply. It is shorter than the CLI's timeout for the daemon.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The result of a request, with the reply of each member that was asked.
+pub(super) struct OwnerReplies {
+    pub(super) key: RecordKey,
+    pub(super) result: Result<Outcome, AskError>,
+    pub(super) trace: Vec<DhtAsked>,
+    /// After a miss: the names of possible holders that could not be asked.
+    pub(super) unasked: Vec<String>,
+    pub(super) owners: usize,
+    pub(super) took_ms: f64,
+}
+
+/// Sends `ask` to the owners of `key`, and waits for a quorum or the timeout.
+pub(super) async fn ask_owners(
+    engine: &Engine,
+    ask: Ask,
+    key: RecordKey,
+    timeout_ms: Option<u64>,
+) -> Result<OwnerReplies, Failure> {
+    let started = clock::now();
+    let until = started + timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+    let input = move |request| chinwag_dht::Input::Ask { request, ask, until };
+    let Reply::Dht(reply) = engine.call(input).await? else { unreachable!("the DHT has one reply") };
+    let took_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
+    let replies = engine.query(move |node, reporter, _| {
+        let owners = node.dht().owners_of(&key).len();
+        let trace = reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect();
+        let unasked = unasked_names(node, reporter, reply.unasked.into_iter());
+        OwnerReplies { key, result: reply.result, trace, unasked, owners, took_ms }
+    });
+    Ok(replies.await?)
+}
+
+impl OwnerReplies {
+    /// Fails with `inconclusive` if a member that may hold the record could not be asked.
+    pub(super) fn check_conclusive(&self) -> Result<(), Failure> {
+        if self.unasked.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::inconclusive(&record_name(&self.key), &self.unasked))
+        }
+    }
+
+    /// Returns the outcome, or the API's error. A timeout names the members that didn't reply.
+    pub(super) fn outcome(&self) -> Result<Outcome, Failure> {
+        if self.result.is_err() {
+            self.check_conclusive()?;
+        }
+        self.result.clone().map_err(|error| {
+            let failure = ask_failure(error, &self.key);
+            if failure.kind != Kind::Timeout {
+                return failure;
+            }
+            let silent = self.trace.iter().filter(|a| !a.verdict.holds() && a.took_us.is_none());
+            silent.fold(failure, |failure, a| failure.because(format!("{}: {}", a.name, a.verdict)))
+        })
+    }
+}
+
+/// Returns the sorted names of `members`, and one more entry if the member list is incomplete: no miss is conclusive then.
+pub(super) fn unasked_names(
+    node: &Node,
+    reporter: &Reporter,
+    members: impl Iterator<Item = NodeId>,
+) -> Vec<String> {
+    let mut names: Vec<String> = members.map(|member| reporter.name(&member)).collect();
+    names.sort();
+    if !node.membership().knows_all_members() {
+        names.push("members that this daemon doesn't know yet".to_owned());
+    }
+    names
+}
+
+pub(super) fn record_name(key: &RecordKey) -> String {
+    match key {
+        RecordKey::Cell(key) => key.to_string(),
+        RecordKey::Blob(hash) => hash.to_string(),
+    }
+}
+
+fn trace_entry(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtAsked {
+    let verdict = match &asked.verdict {
+        Verdict::Waiting => DhtVerdict::Waiting,
+        Verdict::Late => DhtVerdict::Late,
+        Verdict::Unreachable => DhtVerdict::Unreachable,
+        Verdict::Stored => DhtVerdict::Stored,
+        Verdict::Holds => DhtVerdict::Holds,
+        Verdict::Stale => DhtVerdict::Stale,
+        Verdict::Deleted => DhtVerdict::Deleted,
+        Verdict::Absent => DhtVerdict::Absent,
+        Verdict::Refused(_) => DhtVerdict::Refused,
+    };
+    let micros = |duration: Duration| duration.as_micros() as u64;
+    DhtAsked {
+        name: reporter.name(&asked.node),
+        id: asked.node,
+        rank: asked.rank as u64,
+        owner: asked.rank < owners,
+        after_us: micros(asked.after),
+        took_us: asked.took.map(micros),
+        verdict,
+        why: match &asked.verdict {
+            Verdict::Refused(why) => Some(why.to_string()),
+            _ => None,
+        },
+    }
+}
+
+fn ask_failure(error: AskError, key: &RecordKey) -> Failure {
+    let message = error.to_string();
+    match error {
+        AskError::Busy { .. } => Failure::new(Kind::Busy, message).hint("try again in a moment"),
+        AskError::Reader => Failure::new(Kind::ReadOnly, message),
+        AskError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
+        AskError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
+        AskError::Refused { why } => {
+            let kind = match why {
+                Refusal::Busy | Refusal::Leaving => Kind::Busy,
+                Refusal::Disk(_) => Kind::Storage,
+                Refusal::Reader => Kind::ReadOnly,
+                Refusal::Publisher => Kind::Permission,
+                // The owner is full, holds another type, or considers the record expired. An oversized record is refused
+                // before any owner is asked.
+                Refusal::Record(_) => Kind::Refused,
+            };
+            Failure::new(kind, message)
+        }
+        AskError::Record(RecordError::TooLarge { .. }) => Failure::new(Kind::TooLarge, message),
+        AskError::Record(_) => Failure::new(Kind::BadRequest, message),
+        AskError::Cell(CellError::WrongKind { .. }) => {
+            Failure::new(Kind::WrongKind, message).hint(format!("chinwag dht get {}", record_name(key)))
+        }
+        AskError::Cell(CellError::NoSuchRecord) => no_such_record(key),
+        AskError::Cell(CellError::NoSuchElement) => Failure::new(Kind::NoSuchElement, message),
+        AskError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
+            Failure::new(Kind::TooLarge, message)
+        }
+    }
+}
+
+pub(super) fn no_such_record(key: &RecordKey) -> Failure {
+    Failure::new(Kind::NoSuchKey, format!("no such record: {}", record_name(key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::limits::RECORD_BYTES_MAX;
+    use chinwag_dht::Text;
+
+    #[test]
+    fn an_owners_refusal_maps_to_the_matching_error_kind() {
+        let key = RecordKey::Cell("a".parse().unwrap());
+        let kind = |why| ask_failure(AskError::Refused { why }, &key).kind;
+        for why in ["this owner holds at most 10 records", "the record has expired 5 ms ago"] {
+            assert_eq!(kind(Refusal::Record(Text::new(why))), Kind::Refused);
+        }
+        assert_eq!(kind(Refusal::Disk(Text::new("no space"))), Kind::Storage);
+        assert_eq!(kind(Refusal::Publisher), Kind::Permission);
+        let large = AskError::Record(RecordError::TooLarge { len: RECORD_BYTES_MAX + 1 });
+        assert_eq!(ask_failure(large, &key).kind, Kind::TooLarge);
+    }
+}

@@ -1,0 +1,187 @@
+//! Evicts a member.
+//!
+//! Evicting an admin also voids the grants and evictions that it has signed. The evicting node signs those again, unless the
+//! request excludes them.
+
+use super::grants::{announced_grants, not_admin};
+use super::member_name::{NamedNode, resolve_with_former};
+use super::overlay::require_overlay;
+use crate::engine::{Command, Engine, State};
+use crate::net::transport::admission::Admission;
+use crate::store::data_dir::Credentials;
+use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
+use chinwag_base::{Eviction, Grant, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError};
+use chinwag_membership::Input;
+use chinwag_os::clock;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Time that an eviction waits for all connected members to acknowledge it.
+const ACK_TIMEOUT: Duration = Duration::from_secs(1);
+const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Signs, broadcasts and stores an eviction. With the root code it also works on a former member.
+pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicted, Failure> {
+    let EvictRequest { member, root, renew, readmit, dry_run } = request;
+    let engine = state.engine().await?;
+    let overlay = require_overlay(&engine)?;
+    let NamedNode { name, id } = resolve_with_former(&engine, member, "evict").await?;
+    if id == engine.id() {
+        return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave"));
+    }
+    let root = root.map(|code| parse_root_code(&code, overlay)).transpose()?;
+    if root.is_none() {
+        engine.check_member()?;
+    }
+    let members = announced_grants(&engine).await?;
+    let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
+    let (notices, renewed) =
+        sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
+    let started = Instant::now();
+    if !dry_run {
+        engine.send(Command::Input(Input::Notices(notices).into()))?;
+    }
+    let (informed, connected) = loop {
+        let (informed, connected) = count_acks(&engine, id).await?;
+        if dry_run || informed == connected || started.elapsed() > ACK_TIMEOUT {
+            break (informed, connected);
+        }
+        sleep(ACK_POLL_INTERVAL).await;
+    };
+    let after_ms = started.elapsed().as_millis() as u64;
+    if !dry_run {
+        engine.store_roll().await.map_err(|why| {
+            let message = format!("{name} is out, but this machine could not store that");
+            Failure::new(Kind::Storage, message)
+                .because(why)
+                .hint("free space on the disk, and evict it again")
+        })?;
+    }
+    Ok(Evicted { name, id, renewed, informed, connected, after_ms })
+}
+
+/// Counts the peers that have our access list, and all connected peers. Both counts exclude `evicted`.
+async fn count_acks(engine: &Engine, evicted: NodeId) -> Result<(usize, usize), Failure> {
+    let counts = engine.query(move |node, _, _| {
+        let membership = node.membership();
+        let peers = membership.connected().filter(|peer| *peer != evicted);
+        peers.fold((0, 0), |(informed, all), peer| {
+            (informed + usize::from(membership.informed().contains(&peer)), all + 1)
+        })
+    });
+    Ok(counts.await?)
+}
+
+fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failure> {
+    let code: RootCode = code.parse().map_err(|e: RootCodeError| {
+        Failure::new(Kind::BadRequest, e.to_string()).hint("type it as `chinwag root` has shown it")
+    })?;
+    if OverlayId::of_root(&code.0.id()) != overlay.overlay() {
+        return Err(Failure::new(
+            Kind::BadRequest,
+            format!("this is the root code of another overlay than {}", overlay.name),
+        ));
+    }
+    Ok(code)
+}
+
+/// Signs the eviction, and signs again the voided grants and evictions that `is_renewed` selects.
+///
+/// A stolen key may have appointed admins, so a renewed grant has the role `member` at most. The nodes in `readmit`, which the
+/// evicted admin had evicted, become members again.
+fn sign_changes(
+    engine: &Engine,
+    overlay: &Credentials,
+    members: &[(Name, Grant)],
+    (id, name): (NodeId, &str),
+    root: Option<&RootCode>,
+    is_renewed: impl Fn(&NodeId) -> bool,
+    readmit: &[NodeId],
+) -> Result<(Vec<Arc<Notice>>, Vec<Renewed>), Failure> {
+    let (now, me) = (clock::wall(), engine.keypair());
+    let own = engine.authorizer().grant();
+    let known = members.iter().find(|(_, grant)| grant.node() == id);
+    let label = known.map_or_else(
+        || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
+        |(name, _)| name.clone(),
+    );
+    let eviction = match root {
+        Some(RootCode(root)) => Eviction::by_root(root, id, label, now),
+        None => Eviction::by_admin(me, own.clone(), id, label, now).map_err(|why| {
+            let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
+            not_admin(engine, overlay, why).hint(with_code)
+        })?,
+    };
+    let before = engine.authorizer().roll();
+    let mut after = before.clone();
+    let eviction = Arc::new(Notice::Eviction(eviction));
+    after
+        .merge(overlay.overlay(), [eviction.clone()])
+        .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
+    if let Some(grant) = known.and_then(|(_, announced)| after.grant(announced).ok()) {
+        let (theirs, ours) = (grant.admins().count(), own.admins().count());
+        let message = format!(
+            "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",
+            overlay.name
+        );
+        return Err(Failure::new(Kind::NotAdmin, message)
+            .because("an admin evicts only members that stand below it")
+            .hint(format!(
+                "with the root code of the overlay, on any machine: chinwag evict {name} --root"
+            )));
+    }
+
+    let mut notices = Vec::new();
+    // An eviction by the root may void this node's own grant, if the evicted admin had signed it.
+    let own = match (root, after.grant(&own)) {
+        (Some(_), Ok(grant)) if grant.role() == Role::Admin => grant.clone(),
+        (Some(RootCode(root)), _) => {
+            let own = Grant::by_root(root, me.id(), Role::Admin);
+            notices.push(Notice::Grant(own.clone()));
+            own
+        }
+        (None, _) => own,
+    };
+    let grant = |node, role, until| {
+        let grant = Grant::by_admin(me, &own, node, role, until);
+        grant.map(Notice::Grant).map_err(|why| not_admin(engine, overlay, why))
+    };
+    let mut renewed = Vec::new();
+    for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
+    {
+        if before.admits(announced) && !after.admits(announced) && is_renewed(&announced.node()) {
+            let terms = before.grants(announced).map(|old| (old.role().min(Role::Member), old.until()));
+            for (role, until) in terms.collect::<BTreeSet<_>>() {
+                notices.push(grant(announced.node(), role, until)?);
+            }
+            renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
+        }
+    }
+    // Their eviction is void now, but so are their grants if the evicted admin had invited them.
+    let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
+    for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
+        match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
+            Some(announced) if after.admits(announced) => {}
+            Some(announced) => {
+                notices.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
+            }
+            // It was evicted before this node joined, so its role is unknown.
+            None => notices.push(grant(*node, Role::Reader, None)?),
+        }
+    }
+    let must_evict_again = |evicted: &&Eviction| {
+        let node = evicted.node();
+        after.eviction(&node).is_none() && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
+    };
+    for evicted in before.evicted().filter(must_evict_again) {
+        let (id, name) = (evicted.node(), evicted.name().clone());
+        renewed.push(Renewed { name: name.to_string(), id, evicted: true });
+        let eviction = Eviction::by_admin(me, own.clone(), id, name, evicted.at());
+        notices.push(Notice::Eviction(eviction.map_err(|why| not_admin(engine, overlay, why))?));
+    }
+    let mut notices: Vec<Arc<Notice>> = notices.into_iter().map(Arc::new).collect();
+    notices.push(eviction);
+    Ok((notices, renewed))
+}

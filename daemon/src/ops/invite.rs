@@ -1,0 +1,117 @@
+//! Creates invites.
+
+mod addresses;
+
+use super::grants::check_expiry;
+use super::overlay::{self, require_overlay};
+use crate::engine::{Engine, State};
+use crate::events::Reporter;
+use crate::net::transport::admission::Admission;
+use crate::store::data_dir::Credentials;
+use crate::store::state::Offer;
+use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
+use chinwag_base::invite::{OverlayHint, Secret};
+use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
+use chinwag_base::{Address, Invite, Role};
+use chinwag_node::Node;
+use chinwag_os::clock;
+use std::time::Duration;
+
+const DEFAULT_TTL: Duration = Duration::from_secs(10 * 60);
+
+/// Creates an invite, and describes it for a client of the API.
+pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<InviteReply, Failure> {
+    let uses = request.uses.unwrap_or(1);
+    let ttl = request.expires_s.map_or(DEFAULT_TTL, Duration::from_secs);
+    let role = request.role.unwrap_or(Role::Member);
+    let expires = clock::wall().plus_ms(ttl.as_millis() as u64);
+    check_expiry(role, request.for_s)?;
+    let offer = Offer { role, for_ms: request.for_s.map(|s| s.saturating_mul(1_000)) };
+    let invite = create(state, uses, ttl, offer).await?;
+    let engine = state.engine().await?;
+    let reachable_admins = |node: &Node, reporter: &Reporter, now| {
+        let admins = node.membership().members(now).filter(|m| m.state.is_present() && m.role == Role::Admin);
+        admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| reporter.name(&m.id)).collect()
+    };
+    let open_admins = engine.query(reachable_admins).await?;
+    Ok(InviteReply {
+        token: invite.to_string(),
+        overlay: overlay::describe(require_overlay(&engine)?),
+        uses,
+        role,
+        for_s: request.for_s,
+        expires_unix_ms: expires.unix_ms(),
+        expires_in_s: ttl.as_secs(),
+        addresses: invite.addresses,
+        open_admins,
+    })
+}
+
+/// Creates an invite for `uses` nodes that expires after `ttl`. It is durable when this returns.
+pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer) -> Result<Invite, Failure> {
+    let engine = state.member_engine().await?;
+    check_limits(uses, ttl)?;
+    let credentials = require_overlay(&engine).map_err(|failure| {
+        failure
+            .hint("chinwag init NAME    makes one")
+            .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
+    })?;
+    check_may_invite(&engine, credentials).await?;
+    let mut addresses = state.addresses_opened().await;
+    if addresses.is_empty() {
+        return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
+            .hint("try again in a moment"));
+    }
+    addresses.extend(engine.gauges().exposure.forwarded());
+    let secret = Secret::from_bytes(rand::random());
+    let not_after = clock::wall().plus_ms(ttl.as_millis() as u64);
+    match engine.add_invite(secret, offer, uses, not_after).await {
+        Ok(true) => Ok(Invite {
+            overlay_name: credentials.name.clone(),
+            overlay: OverlayHint::of(credentials.overlay()),
+            secret,
+            addresses: addresses::select(&addresses),
+        }),
+        Ok(false) => {
+            let message = format!("{INVITES_MAX} invites are still valid, and there can be no more");
+            Err(Failure::new(Kind::Busy, message).hint("wait until some have expired"))
+        }
+        Err(why) => Err(Failure::new(Kind::Storage, "the invite could not be stored").because(why)),
+    }
+}
+
+fn check_limits(uses: u32, ttl: Duration) -> Result<(), Failure> {
+    if uses == 0 || uses > INVITE_USES_MAX {
+        return Err(Failure::new(Kind::BadRequest, format!("an invite has 1 to {INVITE_USES_MAX} uses")));
+    }
+    if ttl.is_zero() || ttl > Duration::from_secs(INVITE_LIFE_MAX_S) {
+        let days = INVITE_LIFE_MAX_S / (24 * 3_600);
+        let message = format!("an invite is valid for a second at least and {days} days at most");
+        return Err(Failure::new(Kind::BadRequest, message));
+    }
+    Ok(())
+}
+
+async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<(), Failure> {
+    let role = engine.authorizer().grant().role();
+    if role != Role::Admin {
+        return Err(Failure::new(
+            Kind::NotAdmin,
+            format!("this node's role in {} is {role}", credentials.name),
+        )
+        .because("only an admin can invite")
+        .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
+    }
+    // Otherwise this node and its invitee would assume that they are the only members.
+    if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
+        return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
+            .hint("start another member, which sends the list")
+            .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
+    }
+    if !engine.authorizer().roll().has_capacity() {
+        return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
+            .because("it has stored so many removals that those of further members might not fit")
+            .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Contacts the inviter, and explains why that failed.
+
+use crate::net::transport::admission::RefusalReason;
+use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Address, Invite, Keypair, NodeId};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Presents the invite to the inviter, and receives a grant.
+pub(super) async fn redeem(
+    keypair: &Keypair,
+    invite: &Invite,
+    timeout: Duration,
+) -> Result<Redeemed, Failure> {
+    transport::redeem(keypair, invite, timeout).await.map_err(|e| redeem_failure(&e, &invite.addresses))
+}
+
+/// Returns the id of the node at the invite's addresses, without using up the invite.
+pub(super) async fn identify_inviter(
+    keypair: &Keypair,
+    invite: &Invite,
+    timeout: Duration,
+) -> Result<NodeId, Failure> {
+    let identified = transport::identify(keypair, &invite.addresses, timeout).await;
+    identified.map_err(|e| redeem_failure(&e, &invite.addresses))
+}
+
+fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
+    let new_invite = "make a new invite on the machine that made this one: chinwag invite";
+    match error {
+        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
+            Failure::new(Kind::InviteExpired, "the invite has expired").hint(new_invite)
+        }
+        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUsed)) => {
+            Failure::new(Kind::InviteUsed, "the invite has been used already").hint(new_invite)
+        }
+        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUnknown)) => Failure::new(
+            Kind::InviteUnknown,
+            format!("the daemon at {} does not know this invite", format_sockets(tried)),
+        )
+        .because("it was made by another daemon, or has ended: long ago, or when a member was evicted")
+        .hint(new_invite),
+        RedeemError::Failed(DialFailure::Denied(reason)) => {
+            Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
+        }
+        RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => Failure::new(
+            Kind::InviteForeign,
+            format!("another node than the inviter answers at {}", format_sockets(tried)),
+        )
+        .because(error.to_string())
+        .hint(new_invite),
+        other => Failure::new(
+            Kind::InviterUnreachable,
+            format!("the inviter could not be reached at {}", format_sockets(tried)),
+        )
+        .because(other.to_string())
+        .hint(format!(
+            "check there that its daemon runs and that no firewall drops {} by TCP and UDP",
+            format_ports(tried)
+        ))
+        .hint("check that this machine is on a network that reaches it")
+        .hint("if its address has changed, make a new invite there: chinwag invite"),
+    }
+}
+
+/// Formats as `port 7171`.
+fn format_ports(addresses: &[Address]) -> String {
+    let ports: BTreeSet<u16> = addresses.iter().map(|address| address.socket.port()).collect();
+    let ports: Vec<String> = ports.iter().map(|port| format!("port {port}")).collect();
+    if ports.is_empty() { "its port".into() } else { ports.join(" or ") }
+}
+
+/// Formats as `192.168.1.20:7171 and 10.0.0.3:7171`. TCP and QUIC on the same port are listed once.
+pub(crate) fn format_sockets(addresses: &[Address]) -> String {
+    let mut sockets: Vec<String> = addresses.iter().map(|address| address.socket.to_string()).collect();
+    sockets.dedup();
+    match sockets.split_last() {
+        None => "no address".to_owned(),
+        Some((last, [])) => last.clone(),
+        Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_join_names_the_addresses_that_were_tried() {
+        let at = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<Address>>();
+        let tried = at(&["/ip4/10.0.0.1/tcp/7171", "/ip4/10.0.0.1/udp/7171/quic-v1", "/ip6/fd00::2/tcp/9"]);
+        assert_eq!(format_sockets(&tried), "10.0.0.1:7171 and [fd00::2]:9");
+        assert_eq!(format_sockets(&[]), "no address");
+        let failure = redeem_failure(&DialFailure::TimedOut.into(), &tried);
+        assert_eq!(failure.kind, Kind::InviterUnreachable);
+        assert!(failure.message.ends_with("reached at 10.0.0.1:7171 and [fd00::2]:9"), "{failure}");
+        assert!(failure.to_string().contains("no answer in time"), "{failure}");
+    }
+}

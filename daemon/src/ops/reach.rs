@@ -1,0 +1,67 @@
+//! Asks all members which of the others they can reach.
+
+use super::members::summarize;
+use crate::engine::{EngineError, State};
+use crate::events::Reporter;
+use chinwag_api::{Failure, Hindrance, Reach, ReachAnswer, Unheard};
+use chinwag_base::{Moment, NodeId};
+use chinwag_membership::{self as membership, Report};
+use chinwag_node::{Node, Reply};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Collects each member's report, and lists the members that sent none.
+pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
+    let engine = state.member_engine().await?;
+    let input = |request| membership::Input::Reach { request };
+    let Reply::Membership(membership::Reply::Reached(reached)) = engine.call(input).await? else {
+        unreachable!("`Reach` is answered by `Reached`")
+    };
+    let reached = reached.ok_or(EngineError::Busy)?;
+    let with_names = move |node: &Node, reporter: &Reporter, now: Moment| {
+        let me = node.membership().me();
+        let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
+        let (mut missing, mut down) = (Vec::new(), Vec::new());
+        for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
+            let summary = summarize(reporter, &member);
+            match member.state {
+                _ if reached.asked.contains(&member.id) => missing.push(summary),
+                membership::State::Down | membership::State::Stopped => down.push(summary),
+                // The member came online after the request was sent.
+                membership::State::Alive | membership::State::Suspect => {}
+            }
+        }
+        for members in [&mut missing, &mut down] {
+            members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        }
+        let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
+        let answers = reached.reports.into_iter().map(|(mut report, after)| {
+            report.unheard.retain(|unheard| is_participant(&unheard.id));
+            to_answer(reporter, report, after)
+        });
+        let mut answers: Vec<ReachAnswer> = answers.collect();
+        answers.sort_by(|a, b| (a.id != me, &a.name, a.id).cmp(&(b.id != me, &b.name, b.id)));
+        Reach { after_ms: reached.after.as_secs_f64() * 1_000.0, answers, missing, down }
+    };
+    Ok(engine.query(with_names).await?)
+}
+
+fn to_answer(reporter: &Reporter, report: Report, after: Duration) -> ReachAnswer {
+    let unheard = report.unheard.into_iter().map(|unheard| Unheard {
+        name: reporter.name(&unheard.id),
+        id: unheard.id,
+        why: match unheard.why {
+            membership::Hindrance::Silent => Hindrance::Silent,
+            membership::Hindrance::Unconnected => Hindrance::Unconnected,
+            membership::Hindrance::Down => Hindrance::Down,
+        },
+    });
+    ReachAnswer {
+        name: reporter.name(&report.by),
+        id: report.by,
+        after_ms: after.as_secs_f64() * 1_000.0,
+        hears: report.heard,
+        unheard: unheard.collect(),
+        more: report.more,
+    }
+}

@@ -1,0 +1,178 @@
+//! The daemon's version, status and health.
+
+use super::members::{OFFLINE, SILENT, isolation_problem, peer_views};
+use super::overlay;
+use crate::engine::{Engine, State};
+use crate::events::Reporter;
+use crate::net::nat::Report;
+use crate::net::transport::admission::Admission;
+use chinwag_api::human;
+use chinwag_api::status::CONFLICTS_COUNTED_MAX;
+use chinwag_api::{
+    Coming, Counts, DhtStatus, Failure, Gossip, Health, InStep, Phi, Problem, Status, Version,
+};
+use chinwag_base::limits::STAGED_ENTRIES_MAX;
+use chinwag_base::{Digest, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_membership as membership;
+use chinwag_node::Node;
+
+/// Returns the versions of the program and of its wire protocol.
+pub(crate) fn version() -> Version {
+    Version {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        protocol: PROTOCOL_VERSION,
+        protocol_min: PROTOCOL_VERSION_MIN,
+    }
+}
+
+/// Returns the daemon's current problems. It responds even while the node or the disk hangs.
+pub(crate) async fn health(state: &State) -> Health {
+    let problems: Vec<Problem> = state.problems().await.into_iter().map(Into::into).collect();
+    // Only a write shows that an idle disk has failed or recovered. The next check sees the result.
+    if let Some(engine) = state.try_engine() {
+        engine.storage().probe();
+    }
+    Health { ok: problems.is_empty(), problems }
+}
+
+/// Returns everything that `chinwag status` prints.
+pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
+    let engine = state.engine().await?;
+    engine.check_responsive()?;
+    let gauges = engine.gauges();
+    let stats = NodeStats::query(&engine).await?;
+    let exposure = gauges.exposure;
+    let nat = engine.query(|node, reporter, now| Report::new(exposure, node, reporter, now)).await?;
+    let mut problems = health(state).await.problems;
+    problems.extend(stats.unresponsive);
+    Ok(Status {
+        name: state.name().to_string(),
+        id: engine.id(),
+        generation: engine.generation(),
+        overlay: engine.credentials().map(overlay::describe),
+        role: engine.credentials().map(|_| engine.authorizer().grant().role()),
+        pid: std::process::id(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        protocol: PROTOCOL_VERSION,
+        uptime_ms: state.uptime().as_millis() as u64,
+        healthy: problems.is_empty(),
+        problems,
+        members: stats.members,
+        phi_highest: stats.phi_highest,
+        keys: stats.keys,
+        conflicts: stats.conflicts,
+        digest: stats.digest,
+        in_step: stats.in_sync,
+        only_here: stats.unreplicated_writes,
+        coming: stats.transfer,
+        gossip: Gossip {
+            queue: stats.queued_entries,
+            queue_max: STAGED_ENTRIES_MAX as u64,
+            rounds_per_s: gauges.rates.map(|r| r[0]),
+            in_bytes_per_s: gauges.rates.map(|r| r[1]),
+            out_bytes_per_s: gauges.rates.map(|r| r[2]),
+        },
+        dht: Some(stats.dht),
+        addresses: state.addresses(),
+        reach: nat.reachability(),
+        door: engine.kad_gateway().map(|gateway| gateway.status()),
+        socket: state.registration().socket(),
+        data: state.data_dir().path().to_owned(),
+    })
+}
+
+/// The node's counters, all read at the same moment.
+pub(crate) struct NodeStats {
+    pub(crate) members: Counts,
+    pub(crate) phi_highest: Option<Phi>,
+    pub(crate) keys: u64,
+    pub(crate) conflicts: u64,
+    pub(crate) digest: Digest,
+    pub(crate) in_sync: InStep,
+    /// Local writes that no other member has acknowledged.
+    pub(crate) unreplicated_writes: u64,
+    /// The incoming state transfer, if one is running.
+    pub(crate) transfer: Option<Coming>,
+    pub(crate) queued_entries: u64,
+    pub(crate) dht: DhtStatus,
+    /// Members that don't respond, and that no other member can probe for us.
+    pub(crate) unresponsive: Vec<Problem>,
+}
+
+impl NodeStats {
+    /// Reads the counters on the driver's task.
+    pub(crate) async fn query(engine: &Engine) -> Result<Self, Failure> {
+        Ok(engine.query(Self::of).await?)
+    }
+
+    pub(crate) fn of(node: &Node, reporter: &Reporter, now: Moment) -> Self {
+        let me = node.membership().me();
+        let peers = peer_views(node);
+        let mut members = Counts::default();
+        let mut in_sync = InStep { members: 1, of: 0 };
+        let mut phi_highest: Option<Phi> = None;
+        let mut unresponsive = Vec::new();
+        for member in node.membership().members(now) {
+            match member.state {
+                membership::State::Alive => members.alive += 1,
+                membership::State::Suspect => members.suspect += 1,
+                membership::State::Down => members.down += 1,
+                membership::State::Stopped => members.stopped += 1,
+            }
+            in_sync.of += 1;
+            if member.id == me || !member.state.is_present() {
+                continue;
+            }
+            if member.overdue {
+                let message = format!(
+                    "{} has not answered for {}, and no other member can check whether it is down",
+                    reporter.name(&member.id),
+                    human::duration(member.heard.unwrap_or_default()),
+                );
+                unresponsive.push(Problem { kind: SILENT.into(), message });
+            }
+            in_sync.members += u64::from(peers.get(&member.id).is_some_and(|peer| peer.in_step));
+            if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
+                phi_highest = Some(Phi {
+                    name: reporter.name(&member.id),
+                    phi: member.phi,
+                    down_at: node.membership().phi_down(),
+                });
+            }
+        }
+        // Isolation explains all unresponsive members at once. Members that are already declared down need no attention.
+        let isolation = isolation_problem(node, reporter, now);
+        if let Some(cause) = isolation.filter(|cause| cause.kind == OFFLINE || !unresponsive.is_empty()) {
+            unresponsive = vec![cause];
+        }
+        let replica = node.gossip().replica();
+        NodeStats {
+            members,
+            phi_highest,
+            keys: replica.len() as u64,
+            conflicts: replica.conflicts_after("").take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
+            digest: replica.digest(),
+            in_sync,
+            unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
+            transfer: node.gossip().coming().map(|transfer| Coming {
+                from: reporter.name(&transfer.from),
+                cells: transfer.cells as u64,
+                of: transfer.of.map(|of| of as u64),
+            }),
+            queued_entries: node.gossip().queued_entries() as u64,
+            dht: dht_status(node),
+            unresponsive,
+        }
+    }
+}
+
+fn dht_status(node: &Node) -> DhtStatus {
+    let dht = node.dht();
+    let usage = dht.store().usage();
+    DhtStatus {
+        records: usage.records as u64,
+        bytes: (usage.memory_bytes + usage.blob_bytes) as u64,
+        owners: dht.members() as u64,
+        handing_off: dht.handing_off() as u64,
+    }
+}

@@ -1,0 +1,127 @@
+//! Write tokens, which give a client read-your-writes consistency on any member.
+//!
+//! A write returns a token that names its dots. A read with that token waits until the local clock covers them.
+
+use crate::engine::Engine;
+use chinwag_api::{Failure, Kind, Token};
+use chinwag_base::key::printable;
+use chinwag_base::limits::{AWAITED_DOTS_MAX, BATCH_OPS_MAX, WAITS_MAX};
+use chinwag_base::{ReplicaId, codec, hex};
+use chinwag_crdt::Dot;
+use chinwag_node::{Input, Reply};
+use chinwag_os::clock;
+use std::time::Duration;
+
+/// Default time that a read waits for the writes in its token.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Size limit of a decoded token, which holds one [`DotRange`].
+const TOKEN_BYTES_MAX: usize = 64;
+/// Missing writes that a timeout error lists.
+const LISTED_MAX: usize = 4;
+
+/// The dots of one write: its replica, and the first and last counter.
+type DotRange = (ReplicaId, u64, u64);
+
+/// Encodes the dots of one write, which are consecutive, in hexadecimal.
+pub(crate) fn encode(dots: &[Dot]) -> Token {
+    let range: Option<DotRange> =
+        dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
+    Token(hex::encode(&codec::encode(&range)))
+}
+
+/// Decodes one token, or several that are separated by commas.
+pub(crate) fn decode(tokens: &Token) -> Result<Vec<Dot>, Failure> {
+    Ok(decode_ranges(tokens)?.iter().flat_map(dots_of).collect())
+}
+
+fn decode_ranges(tokens: &Token) -> Result<Vec<DotRange>, Failure> {
+    let decode_one = |token: &str| {
+        let range = codec::decode::<TOKEN_BYTES_MAX, Option<DotRange>>(&hex::decode(token)?).ok()?;
+        let is_valid = |(_, first, last): DotRange| first <= last && last - first <= BATCH_OPS_MAX as u64;
+        range.is_none_or(is_valid).then_some(range)
+    };
+    let mut ranges = Vec::new();
+    for token in tokens.0.split(',') {
+        let range = decode_one(token).ok_or_else(|| {
+            let excerpt: String = printable(token).chars().take(100).collect();
+            Failure::new(Kind::BadRequest, "that is not a token of a write").because(format!("`{excerpt}`"))
+        })?;
+        // A write that changed nothing has no dots.
+        ranges.extend(range);
+    }
+    Ok(ranges)
+}
+
+fn dots_of(&(replica, first, last): &DotRange) -> impl Iterator<Item = Dot> + use<> {
+    (first..=last).map(move |counter| Dot { replica, counter })
+}
+
+/// Waits until the writes in `token` are visible on this node.
+pub(super) async fn wait_until_visible(
+    engine: &Engine,
+    token: Option<&Token>,
+    timeout_ms: Option<u64>,
+) -> Result<(), Failure> {
+    let Some(token) = token else { return Ok(()) };
+    let writes = decode_ranges(token)?;
+    let dots: Vec<Dot> = writes.iter().flat_map(dots_of).collect();
+    if dots.len() > AWAITED_DOTS_MAX {
+        return Err(Failure::new(Kind::TooLarge, "the tokens name too many writes").because(format!(
+            "a read follows at most {AWAITED_DOTS_MAX} operations, these are {}",
+            dots.len()
+        )));
+    }
+    let timeout = timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+    let until = clock::now() + timeout;
+    match engine.call(move |request| Input::Await { request, token: dots, until }).await? {
+        Reply::Visible(Some(true)) => return Ok(()),
+        Reply::Visible(None) => {
+            return Err(Failure::new(Kind::Busy, format!("{WAITS_MAX} reads wait for writes already")));
+        }
+        _ => {}
+    }
+    let failure = Failure::new(
+        Kind::Timeout,
+        format!("the write that this read should follow has not arrived within {} ms", timeout.as_millis()),
+    );
+    let missing = describe_missing(engine, writes).await?;
+    Err(missing.into_iter().fold(failure, Failure::because).hint("chinwag members"))
+}
+
+/// Returns one line for each of the first few writes that aren't visible.
+async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<String>, Failure> {
+    let lines = engine.query(move |node, reporter, _| {
+        let clock = node.gossip().replica().clock();
+        let missing = writes.iter().filter(|write| !dots_of(write).all(|dot| clock.covers(dot)));
+        let describe = |(replica, first, last): &DotRange| {
+            let writer = reporter.name(&replica.node);
+            match clock.base(*replica) {
+                0 => format!("nothing is here of what {writer} wrote since it last started"),
+                base if base < *first => {
+                    format!(
+                        "it is write {last} of {writer} since it last started; those up to {base} are here"
+                    )
+                }
+                _ => format!("a part of it is here; it is write {last} of {writer} since it last started"),
+            }
+        };
+        missing.take(LISTED_MAX).map(describe).collect()
+    });
+    Ok(lines.await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::NodeId;
+
+    #[test]
+    fn a_token_round_trips_and_accepts_only_hex_digits() {
+        let replica = ReplicaId { node: NodeId::from_bytes([1; 32]), generation: Default::default() };
+        let dots = [1, 2, 3].map(|counter| Dot { replica, counter });
+        let Token(text) = encode(&dots);
+        assert_eq!(decode(&Token(text.clone())).unwrap(), dots);
+        assert_eq!(decode(&Token(text.to_uppercase())).unwrap(), dots);
+        assert!(decode(&Token(text.replacen("01", "+1", 1))).is_err(), "`from_str_radix` accepts a sign");
+    }
+}

@@ -1,0 +1,154 @@
+//! Converts a write request to CRDT operations, and their outcomes to the reply.
+
+use crate::ops::key::parse_field;
+use crate::store::convert::cell_kind;
+use chinwag_api::{
+    Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, WriteOp,
+    WriteRequest,
+};
+use chinwag_base::limits::TTL_MS_MAX;
+use chinwag_base::{Key, Value};
+use chinwag_crdt::{Op, Outcome, Term};
+use chinwag_gossip::Wait;
+use std::time::Duration;
+
+/// A write request, converted to CRDT operations.
+pub(crate) struct Batch {
+    pub(super) ops: Vec<Op>,
+    pub(super) wait: Wait,
+    pub(super) timeout: Option<Duration>,
+    pub(super) requested: Requested,
+}
+
+impl Batch {
+    /// Converts `request`. It needs no node, so the caller can run a large conversion on another thread.
+    pub(crate) fn new(request: WriteRequest) -> Result<Self, Failure> {
+        let mut ops = Vec::with_capacity(request.ops.len());
+        let mut requested = Vec::with_capacity(request.ops.len());
+        for (index, operation) in request.ops.into_iter().enumerate() {
+            ops.extend(convert(&operation).map_err(|failure| failure.at(index))?);
+            requested.push((operation.op, ops.len()));
+        }
+        let wait = match request.wait {
+            None => Wait::Local,
+            Some(chinwag_api::Wait::Members(n)) => Wait::Count(n as usize),
+            Some(chinwag_api::Wait::Majority) => Wait::Majority,
+            Some(chinwag_api::Wait::All) => Wait::All,
+            Some(chinwag_api::Wait::Online) => Wait::Online,
+        };
+        let timeout = request.timeout_ms.map(Duration::from_millis);
+        Ok(Batch { ops, wait, timeout, requested: Requested(requested) })
+    }
+}
+
+/// The operations of a request, each with the end of its range in [`Batch::ops`]. An `add` or `rm` becomes one CRDT operation
+/// per element.
+pub(super) struct Requested(Vec<(WriteOp, usize)>);
+
+impl Requested {
+    /// Maps the index of a CRDT operation to its index in the request. `None` if the request has only one operation.
+    pub(super) fn index_of(&self, op: usize) -> Option<usize> {
+        self.0.iter().position(|(_, end)| op < *end).filter(|_| self.0.len() > 1)
+    }
+
+    /// Returns one result for each requested operation.
+    pub(super) fn into_results(self, outcomes: &[Outcome]) -> Vec<OperationResult> {
+        let mut start = 0;
+        let results = self.0.into_iter().map(|(op, end)| {
+            let range = std::mem::replace(&mut start, end)..end;
+            result(op, outcomes.get(range).unwrap_or_default())
+        });
+        results.collect()
+    }
+}
+
+fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
+    let Operation { op, field, ttl_ms, ephemeral, condition } = operation;
+    let mut ops = plain_ops(parse_field(op.key(), field)?, op)?;
+    if ops.is_empty() {
+        return Err(Failure::new(Kind::BadRequest, "`add` and `rm` need at least one element"));
+    }
+    if let Some(term) = term_of(*ttl_ms, *ephemeral)? {
+        ops = ops.into_iter().map(|op| Op::Lend { term, op: Box::new(op) }).collect();
+    }
+    if let Some(condition) = condition.as_ref().map(condition_of).transpose()? {
+        // Only the first operation is conditional, because the others would see its effect.
+        ops[0] = Op::If { condition, op: Box::new(ops[0].clone()) };
+    }
+    Ok(ops)
+}
+
+fn term_of(ttl_ms: Option<u64>, ephemeral: bool) -> Result<Option<Term>, Failure> {
+    match (ttl_ms, ephemeral) {
+        (None, false) => Ok(None),
+        (None, true) => Ok(Some(Term::Life)),
+        (Some(1..=TTL_MS_MAX), false) => Ok(ttl_ms.map(Term::Ms)),
+        (Some(_), false) => Err(Failure::new(
+            Kind::BadRequest,
+            format!("`ttl_ms` is between 1 and {TTL_MS_MAX}, which is ten years"),
+        )),
+        (Some(_), true) => {
+            Err(Failure::new(Kind::BadRequest, "an operation has `ttl_ms` or `ephemeral`, not both"))
+        }
+    }
+}
+
+/// Converts `op` without its lease and its condition.
+fn plain_ops(key: Key, op: &WriteOp) -> Result<Vec<Op>, Failure> {
+    let each = |elements: &[Bytes], op: fn(Key, Value) -> Op| {
+        elements.iter().map(|element| Ok(op(key.clone(), value_of(element)?))).collect()
+    };
+    Ok(vec![match op {
+        WriteOp::Set { value, .. } => Op::Set { key, value: value_of(value)? },
+        WriteOp::Del { kind, .. } => Op::Delete { key, kind: kind.map(kind_of).transpose()? },
+        WriteOp::Incr { by, .. } => Op::Increment { key, by: *by },
+        WriteOp::Add { elements, .. } => return each(elements, |key, element| Op::Add { key, element }),
+        WriteOp::Rm { elements, .. } => return each(elements, |key, element| Op::Remove { key, element }),
+        WriteOp::Enable { .. } => Op::Enable { key },
+        WriteOp::Disable { .. } => Op::Disable { key },
+    }])
+}
+
+fn condition_of(condition: &Condition) -> Result<chinwag_crdt::Condition, Failure> {
+    Ok(match condition {
+        Condition::Absent => chinwag_crdt::Condition::Absent,
+        Condition::Value(bytes) => chinwag_crdt::Condition::Value(value_of(bytes)?),
+        Condition::Version(version) => chinwag_crdt::Condition::Version(*version),
+    })
+}
+
+fn value_of(bytes: &Bytes) -> Result<Value, Failure> {
+    bytes.to_value().map_err(|e| Failure::new(Kind::TooLarge, e.to_string()).hint("chinwag dht add FILE"))
+}
+
+fn kind_of(kind: CellKind) -> Result<chinwag_crdt::Kind, Failure> {
+    let kinds = chinwag_crdt::Kind::ALL;
+    kinds.into_iter().find(|known| cell_kind(*known) == kind).ok_or_else(|| {
+        let kinds = kinds.map(chinwag_crdt::Kind::as_str).join(", ");
+        Failure::new(Kind::BadRequest, format!("delete one type at a time: {kinds}"))
+    })
+}
+
+/// Combines the outcomes of one requested operation.
+fn result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
+    let changed = || {
+        let is_changed = |outcome: &&Outcome| matches!(outcome, Outcome::Elements { changed: true, .. });
+        outcomes.iter().filter(is_changed).count() as u64
+    };
+    let size = || match outcomes.last() {
+        Some(Outcome::Elements { len, .. }) => *len as u64,
+        _ => 0,
+    };
+    match op {
+        WriteOp::Set { key, value } => OperationResult::Set { key, value },
+        WriteOp::Del { key, .. } => OperationResult::Del { key },
+        WriteOp::Incr { key, by } => {
+            let sum = if let Some(Outcome::Count(sum)) = outcomes.last() { *sum } else { 0 };
+            OperationResult::Incr { key, by, count: Count(sum) }
+        }
+        WriteOp::Add { key, .. } => OperationResult::Add { key, added: changed(), size: size() },
+        WriteOp::Rm { key, .. } => OperationResult::Rm { key, removed: changed(), size: size() },
+        WriteOp::Enable { key } => OperationResult::Enable { key },
+        WriteOp::Disable { key } => OperationResult::Disable { key },
+    }
+}

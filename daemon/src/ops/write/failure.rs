@@ -1,0 +1,97 @@
+//! Converts the gossip core's write errors to the API's.
+
+use crate::events::names::in_command;
+use chinwag_api::{Bytes, Failure, Kind};
+use chinwag_crdt::{Found, OpError};
+use chinwag_gossip::WriteError;
+
+/// Adds the error kind, the index of the failed operation, and hints.
+pub(super) fn write_failure(error: WriteError) -> Failure {
+    let (op, error) = match error {
+        WriteError::Op(error) => {
+            let (index, error) = error.parts();
+            (Some(index), WriteError::Op(error))
+        }
+        error => (None, error),
+    };
+    let message = match &error {
+        // A read of a missing key has this message too.
+        WriteError::Op(OpError::NoSuchKey { key }) => format!("no such key: {key}"),
+        WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} does not hold"),
+        other => other.to_string(),
+    };
+    let kind = match &error {
+        WriteError::Op(op) => match op {
+            OpError::WrongKind { .. } | OpError::KindNotLive { .. } => Kind::WrongKind,
+            OpError::Conflict { .. } => Kind::Conflict,
+            OpError::NoSuchKey { .. } => Kind::NoSuchKey,
+            OpError::NotForATime { .. } => Kind::BadRequest,
+            OpError::NoSuchElement { .. } => Kind::NoSuchElement,
+            OpError::Overflow { .. } => Kind::Overflow,
+            OpError::Unmet { .. } => Kind::ConditionFailed,
+            _ => Kind::TooLarge,
+        },
+        WriteError::Leaving => Kind::Leaving,
+        WriteError::Busy { .. } | WriteError::TooManyWaits { .. } | WriteError::RestartedTooOften => {
+            Kind::Busy
+        }
+        WriteError::TooManyOps { .. } => Kind::TooLarge,
+        WriteError::NoOps => Kind::BadRequest,
+        WriteError::ReadOnly => Kind::ReadOnly,
+        WriteError::Storage(_) => Kind::Storage,
+    };
+    let mut failure = Failure::new(kind, message);
+    failure.op = op;
+    match (kind, error) {
+        (Kind::Storage, _) => {
+            failure.hint("free space on the disk; the daemon then takes writes again without a restart")
+        }
+        (Kind::ConditionFailed, WriteError::Op(OpError::Unmet { key, found, version })) => {
+            let failure = failure.because(describe_found(&found));
+            match version {
+                Some(version) => failure
+                    .because(format!("its version is {version}"))
+                    .hint(format!("chinwag get {} --siblings", in_command(&key))),
+                None => failure,
+            }
+        }
+        (Kind::Conflict, WriteError::Op(OpError::Conflict { key, .. })) => {
+            failure.hint(format!("chinwag del {} --kind TYPE    deletes one of the types", in_command(&key)))
+        }
+        (_, WriteError::Op(OpError::WrongKind { is, wanted, .. })) => failure
+            .because(format!(
+                "{} makes a {is}, {} a {wanted}",
+                creating_command(is),
+                creating_command(wanted)
+            ))
+            .hint(format!("use another key for the {wanted}")),
+        _ => failure,
+    }
+}
+
+/// The command or flag that creates a value of this type.
+fn creating_command(kind: chinwag_crdt::Kind) -> &'static str {
+    use chinwag_crdt::Kind;
+    match kind {
+        Kind::Register => "`chinwag set`",
+        Kind::Counter => "`chinwag incr`",
+        Kind::Set => "`chinwag add`",
+        Kind::Flag => "`chinwag enable`",
+        Kind::Map => "`--field`",
+    }
+}
+
+/// Describes the value that failed a condition. A long value is truncated.
+fn describe_found(found: &Found) -> String {
+    const CHARS_MAX: usize = 200;
+    let Found::Register { value, values } = found else { return found.to_string() };
+    let text = Bytes::from(value).to_string();
+    let text = match text.char_indices().nth(CHARS_MAX) {
+        Some((at, _)) => format!("{}…\" ({} bytes)", &text[..at], value.as_bytes().len()),
+        None => text,
+    };
+    match values {
+        1 => format!("it is {text}"),
+        _ => format!("it has {values} concurrent values, and a read shows {text}"),
+    }
+}

@@ -1,0 +1,41 @@
+//! Takes a snapshot once a day.
+
+use crate::engine::State;
+use crate::events::LogEvent;
+use crate::ops::snapshots;
+use chinwag_api::event::Level;
+use chinwag_base::{Moment, WallTime};
+use chinwag_os::clock;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+/// Interval between checks whether a snapshot is due. It also delays the first one, because a starting daemon has other work.
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
+/// Delay after a failed snapshot.
+const RETRY_DELAY: Duration = Duration::from_secs(3_600);
+
+/// Takes a snapshot whenever the newest is a day old.
+pub(super) async fn take_daily(state: Arc<State>) {
+    let mut not_before = Moment::ZERO;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if clock::now() < not_before || !is_due(&state, clock::wall()) {
+            continue;
+        }
+        not_before = clock::now() + SNAPSHOT_INTERVAL;
+        if let Err(failure) = snapshots::take(&state).await {
+            state
+                .events()
+                .emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", failure.to_string()));
+            not_before = clock::now() + RETRY_DELAY;
+        }
+    }
+}
+
+/// Whether the newest snapshot is a day old, or a day ahead because the clock was wrong.
+fn is_due(state: &State, now: WallTime) -> bool {
+    let newest = snapshots::list(state.data_dir().path()).ok().and_then(|all| Some(all.first()?.at));
+    newest.is_none_or(|at| at.unix_ms().abs_diff(now.unix_ms()) >= SNAPSHOT_INTERVAL.as_millis() as u64)
+}
