@@ -124,11 +124,6 @@ pub struct OpenDoor {
     /// Connections at this moment.
     #[serde(default)]
     pub connections: u64,
-    /// Records that are held for such programs.
-    pub records: u64,
-    /// Their size in memory.
-    #[serde(default)]
-    pub bytes: u64,
     /// The number of requests that were refused since the start, by reason.
     #[serde(default)]
     pub refused: BTreeMap<String, u64>,

@@ -415,12 +415,6 @@ pub const LAN_STRANGERS_PER_MINUTE_MAX: usize = 16;
 pub const KAD_WALKS_MAX: usize = 4;
 /// Size of one Kademlia message: a record of maximum size plus twenty peers with all their addresses.
 pub const KAD_MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
-/// Keys with stored providers. At 20 providers with 16 addresses each, about 50 MiB at worst.
-pub const KAD_PROVIDED_KEYS_MAX: usize = 1_024;
-/// Providers stored per key: the k of Kademlia's paper, more than clients need.
-pub const KAD_PROVIDERS_PER_KEY_MAX: usize = 20;
-/// Keys for which one peer may be a provider, so that no single peer fills the table.
-pub const KAD_PROVIDED_KEYS_PER_PEER_MAX: usize = KAD_PROVIDED_KEYS_MAX / 8;
 /// Connections through the open door. With `DOOR_STREAMS_MAX` streams of 576 KiB (a window and a message) each, guests
 /// can occupy at most 288 MiB of a daemon's memory.
 pub const DOOR_CONNECTIONS_MAX: usize = 32;
@@ -435,20 +429,6 @@ pub const DOOR_CONNECTIONS_PER_IP_MAX: usize = 8;
 pub const DOOR_STREAMS_MAX: usize = 16;
 /// How long an idle guest keeps its connection while others may be waiting.
 pub const DOOR_IDLE_MS_MAX: u64 = 60_000;
-/// Records stored through the open door.
-pub const DOOR_RECORDS_MAX: usize = 4_096;
-/// Their size in memory, separate from the members' records. No member needs them, so the limit is an amount that a
-/// laptop can spare.
-pub const DOOR_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Records per guest: an eighth of the total.
-pub const DOOR_PEER_RECORDS_MAX: usize = DOOR_RECORDS_MAX / 8;
-/// Bytes of one guest's records: an eighth of the total.
-pub const DOOR_PEER_BYTES_MAX: usize = DOOR_BYTES_MAX / 8;
-/// Puts through the open door per minute. Each may cost a hash of 256 KiB and a write, so this allows twenty per
-/// second.
-pub const DOOR_PUTS_PER_MINUTE_MAX: u32 = 1_200;
-/// Puts per guest and minute: a fifth of the total, about 1 MiB per second.
-pub const DOOR_PEER_PUTS_PER_MINUTE_MAX: u32 = DOOR_PUTS_PER_MINUTE_MAX / 5;
 /// Gets per guest and minute that the daemon forwards to the overlay: each costs a quorum of members.
 pub const DOOR_PEER_FETCHES_PER_MINUTE_MAX: u32 = 60;
 /// Gets of all guests per minute that are forwarded: enough for five busy guests.
@@ -469,8 +449,3 @@ pub const DOOR_PEER_GETS_PER_MINUTE_MAX: u32 = DOOR_GETS_PER_MINUTE_MAX / 5;
 pub const DOOR_SENT_BYTES_PER_MINUTE_MAX: u64 = 1024 * 1024 * 1024;
 /// Bytes of blobs sent to one guest per minute: a quarter of the total.
 pub const DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX: u64 = DOOR_SENT_BYTES_PER_MINUTE_MAX / 4;
-/// Records of all guests with one IP address: the limit for two guests. A guest can create keys for free, but not
-/// addresses.
-pub const DOOR_IP_RECORDS_MAX: usize = 2 * DOOR_PEER_RECORDS_MAX;
-/// Bytes of all guests' records with one IP address: the limit for two guests, and a quarter of the total.
-pub const DOOR_IP_BYTES_MAX: usize = 2 * DOOR_PEER_BYTES_MAX;

@@ -12,7 +12,6 @@ use chinwag_membership::Record;
 use std::path::Path;
 
 pub use crate::doctor::quic::is_answer as quic_answer;
-pub use crate::net::kad::disk::reread as guest_row;
 pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
 pub use crate::store::data_dir::Credentials;
@@ -126,7 +125,7 @@ mod tests {
                     prop_assert_eq!(read(&written), Some(written));
                 }
             }
-            let _ = (record_row(&[0; 32], &row(&bytes)), guest_row(&[0; 32], &bytes), admission(&bytes));
+            let _ = (record_row(&[0; 32], &row(&bytes)), admission(&bytes));
             let _ = (credentials(&text), config(&text), log_filter(&text), query::<chinwag_api::KeysQuery>(&text));
             if let Some((writes, token_again)) = token(&text) {
                 prop_assert_eq!(token(&token_again), Some((writes, token_again)));

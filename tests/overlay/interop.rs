@@ -42,22 +42,19 @@ async fn a_program_uses_the_door(language: &str) {
     visit(language, tcp, blob).await;
 
     let after = door(&alpha).await;
-    assert_eq!((after.peer.as_str(), after.records), (before.peer.as_str(), 2), "{after:?}");
-    assert!(after.refused["hash"] >= 1 && after.refused["key"] >= 1, "{after:?}");
-    let refused = alpha.told("record.refused");
-    assert!(refused.iter().any(|row| row.field("reason") == "hash"), "{refused:?}");
+    assert!(after.refused["read_only"] >= 1, "{after:?}");
+    let refused = alpha.told("door.refused");
+    assert!(refused.iter().any(|row| row.field("reason") == "read_only"), "{refused:?}");
     let line = ground.type_in("-n alpha status").await.exits(0).out;
-    assert!(line.contains("door     /ip4/127.0.0.1/") && line.contains("2 foreign records"), "{line}");
+    assert!(line.contains("door     /ip4/127.0.0.1/"), "{line}");
 
-    // The program's blobs don't enter the members' state, and a restart keeps them.
-    assert_eq!((alpha.status().await.keys, door(&beta).await.records), (0, 0));
+    // The peer id survives a restart.
     alpha.terminate();
     // Its standard input stays open until then, because a second reason to stop would mean "immediately".
     alpha.ended().await;
     alpha.start_again().await;
     agree(&[&alpha, &beta]).await;
-    let again = door(&alpha).await;
-    assert_eq!((again.peer, again.records), (after.peer, 2));
+    assert_eq!(door(&alpha).await.peer, before.peer);
 }
 
 #[tokio::test]

@@ -99,7 +99,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         lines.push(format!(
             "door     {}  {}",
             addresses.join("  "),
-            text::count(door.records, "foreign record")
+            text::count(door.connections, "connection")
         ));
     }
     lines

@@ -37,7 +37,7 @@ pub struct DaemonArgs {
     /// interface, port 7171 or a free one]
     #[arg(long, value_name = "ADDR")]
     pub listen: Vec<Listen>,
-    /// Let libp2p programs that are not members put and get blobs by Kademlia, at this address: IP, IP:PORT (TCP and QUIC)
+    /// Let libp2p programs that are not members get blobs by Kademlia, at this address: IP, IP:PORT (TCP and QUIC)
     /// or a multiaddr; may be repeated [default: none; port 7172]
     #[arg(long, value_name = "ADDR", env = "CHINWAG_OPEN", value_delimiter = ',')]
     pub open: Vec<Open>,

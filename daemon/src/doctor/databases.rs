@@ -13,8 +13,7 @@ struct Database {
     check: &'static str,
     file: &'static str,
     holds: &'static str,
-    /// What it may hold, where every daemon has it. The open door's is rarely there, and watches its own small room.
-    /// The journal has a fixed size.
+    /// `None` for the journal, which has a fixed size.
     room: Option<Room>,
 }
 
@@ -25,7 +24,7 @@ struct Room {
     less: &'static str,
 }
 
-const ALL: [Database; 4] = [
+const ALL: [Database; 3] = [
     Database {
         check: "store",
         file: "store.redb",
@@ -47,7 +46,6 @@ const ALL: [Database; 4] = [
             less: "add members, so that each owns less; blobs are deleted when they expire",
         }),
     },
-    Database { check: "door", file: "door.redb", holds: "records from the open door", room: None },
 ];
 
 /// Examines the databases in `dir`.
@@ -101,7 +99,7 @@ mod tests {
     fn other_users_must_not_read_a_database() {
         let dir = tempfile::tempdir().unwrap();
         let verdicts = || examine(dir.path()).iter().map(|f| f.verdict).collect::<Vec<_>>();
-        assert_eq!(verdicts(), [Verdict::Unknown; 2], "the door is rarely there");
+        assert_eq!(verdicts(), [Verdict::Unknown; 2]);
         for database in &ALL {
             let path = dir.path().join(database.file);
             fs::write(&path, "x").unwrap();
@@ -112,7 +110,7 @@ mod tests {
             assert_eq!(finding.tries, [format!("chmod 600 {}", path.display())]);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         }
-        assert_eq!(verdicts(), [Verdict::Good; 4]);
+        assert_eq!(verdicts(), [Verdict::Good; 3]);
     }
 
     #[test]

@@ -572,7 +572,7 @@ async fn open(data_dir: &DataDir, config: &Config, served: &Records) -> Result<O
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
-    kad::Door::open(&keypair, &listen, &data_dir.door_path(), served.clone()).await.map(Some)
+    kad::Door::open(&keypair, &listen, served.clone()).await.map(Some)
 }
 
 /// Tells rows through the driver, as long as there is one. It does not keep the driver running.

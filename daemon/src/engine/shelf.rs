@@ -127,13 +127,6 @@ impl Shelf for OverlayShelf {
         }
     }
 
-    fn put(&self, record: ValidRecord) -> Result<(), String> {
-        let commands = self.commands.upgrade().ok_or("the daemon is stopping")?;
-        commands
-            .try_send(Command::Input(chinwag_dht::Input::Accept(record.into_record()).into()))
-            .map_err(|_| "the daemon is busy".to_owned())
-    }
-
     fn fetch(&self, hash: BlobHash) {
         let Some(commands) = self.commands.upgrade() else { return };
         if !lock(&self.at_hand).begin(hash) {

@@ -11,7 +11,6 @@
 //! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
-//! | `door.redb` | blobs received through the open door | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
@@ -492,11 +491,6 @@ impl DataDir {
     /// As [`DataDir::keypair`].
     pub(crate) fn gateway_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         self.key("door.key", entropy)
-    }
-
-    /// The path of the blobs received through the open door.
-    pub(crate) fn door_path(&self) -> PathBuf {
-        self.dir.join("door.redb")
     }
 
     fn key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {

@@ -1,5 +1,5 @@
-// A js-libp2p program that uses chinwag's open door. It puts a blob and reads it, reads a blob put by another program,
-// and tries to forge one. It isn't a member, and uses only the protocol's name and the format of keys.
+// A js-libp2p client of chinwag's Kademlia gateway. It reads blobs that a member has put, and checks that its own put is
+// refused. It isn't a member, and uses only the protocol's name and the format of keys.
 //
 //     node door.mjs ADDRESS OTHERS-BLOB...
 //
@@ -85,25 +85,14 @@ const reader = await start()
 console.log(`connected to ${writer.door}, ping ${await writer.node.services.ping.ping(writer.door, soon())} ms`)
 
 const own = bytes(`from js at ${Date.now()}`)
-assert.equal(await put(writer.node, key(own), own), 1, 'the door takes a blob')
-assert(same(await get(reader.node, key(own)), own), 'another program gets what was put')
-console.log(`put and got ${hash(own)}`)
-
-const large = new Uint8Array(256 * 1024).fill(Date.now() % 251)
-assert.equal(await put(writer.node, key(large), large), 1, 'the door takes a blob of the largest size')
-assert(same(await get(reader.node, key(large)), large), 'and gives it back whole')
-console.log(`put and got ${large.length} bytes`)
+assert.equal(await put(writer.node, key(own), own), 0, 'the gateway refuses a put')
+assert.equal(await get(reader.node, key(own)), undefined, 'a refused blob is not served')
+console.log('the put was refused')
 
 for (const other of others) {
   assert(same(await get(reader.node, key(bytes(other))), bytes(other)), "others' blobs are there")
   console.log(`got another's: ${other}`)
 }
-
-const named = key(bytes(`never put at ${Date.now()}`))
-assert.equal(await put(writer.node, named, bytes('other bytes')), 0, 'the door refuses a forged blob')
-assert.equal(await get(reader.node, named), undefined, 'and nobody gets it')
-assert.equal(await put(writer.node, bytes('/chinwag/cell/greeting'), own), 0, 'the door takes no cell')
-console.log('forged and foreign records were refused')
 
 await Promise.all([writer.node.stop(), reader.node.stop()])
 console.log('js-libp2p: all as it should be')

@@ -1,6 +1,6 @@
 """A py-libp2p program that uses chinwag's open door.
 
-It puts a blob and reads it, reads a blob put by another program, and tries to forge one. It isn't a member, and uses
+It reads blobs that a member has put, and checks that its own put is refused. It isn't a member, and uses
 only the protocol's name and the format of keys.
 
     python door.py ADDRESS OTHERS-BLOB...
@@ -74,26 +74,17 @@ async def with_program(address: str, use) -> None:
 async def main(address: str, others: list[str]) -> None:
     speak(PROTOCOL)
     own = f"from py at {time.time_ns()}".encode()
-    large = bytes([time.time_ns() % 251]) * (256 * 1024)
 
     async def write(dht: KadDHT, door) -> None:
         assert len(await PingService(dht.host).ping(door)) == 1, "the door answers a ping"
         print(f"connected to {door}, and pinged it")
-        for value in (own, large):
-            await dht.put_value(key(value), value)
-        # A put refuses a forged blob by itself, so the door is asked one layer below.
+        # `put_value` doesn't report a refusal, so the request is sent one layer below.
         send = dht.value_store._store_at_peer
-        forged = key(b"never put").encode()
-        assert await send(door, key(own).encode(), own), "the door acknowledges a blob"
-        assert not await send(door, forged, b"other bytes"), "the door refuses a forged blob"
-        assert not await send(door, b"/chinwag/cell/greeting", own), "the door takes no cell"
-        print("forged and foreign records were refused")
+        assert not await send(door, key(own).encode(), own), "the gateway refuses a put"
+        print("the put was refused")
 
     async def read(dht: KadDHT, _door) -> None:
-        for value in (own, large):
-            assert await dht.get_value(key(value)) == value, "another program gets what was put"
-            print(f"put and got {len(value)} bytes: {key(value)}")
-        assert await dht.get_value(key(b"never put")) is None, "and nobody gets the forged one"
+        assert await dht.get_value(key(own)) is None, "a refused blob is not served"
         for other in others:
             assert await dht.get_value(key(other.encode())) == other.encode(), "others' blobs are there"
             print(f"got another's: {other}")

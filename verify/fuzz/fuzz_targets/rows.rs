@@ -5,14 +5,14 @@
 
 use chinwag_base::codec;
 use chinwag_daemon::fuzzing;
-use chinwag_dht::{BlobHash, Held};
+use chinwag_dht::Held;
 use chinwag_fuzz::{alloc, assert_allocation, text};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     let row = [&crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
-    match which % 7 {
+    match which % 6 {
         0 => again(&row, fuzzing::log_row),
         1 => again(&row, fuzzing::member_row),
         2 => again(&row, fuzzing::invite_row),
@@ -22,17 +22,7 @@ fuzz_target!(|bytes: &[u8]| {
             again(&row, |row| fuzzing::record_row(&place, row));
             assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row has one place");
         }
-        4 => {
-            // A guest's blob is stored under its hash, which is at the end of the row.
-            for at in 0..=bytes.len() {
-                let hash = BlobHash::of(&bytes[at..]);
-                if let Some(written) = fuzzing::guest_row(hash.as_bytes(), bytes) {
-                    assert_eq!(written, bytes);
-                }
-            }
-        }
-        // New types are added at the end, so that the corpus keeps its meaning.
-        6 => again(&row, fuzzing::cell_row),
+        4 => again(&row, fuzzing::cell_row),
         _ => {
             if let Some(papers) = text(bytes).and_then(|text| fuzzing::credentials(text).ok()) {
                 let written = fuzzing::papers_text(&papers);

@@ -1,23 +1,18 @@
-//! libp2p's Kademlia, with an eye on it.
+//! A wrapper around libp2p's Kademlia that works around five gaps in `libp2p-kad` 0.49.
 //!
-//! Five things that `libp2p-kad` 0.49 does not offer are done here, around it:
-//!
-//! - **Who asks.** It calls the store without saying for whom or from where, so a store could keep no quota. Everything that a peer
-//!   sends goes through `on_connection_handler_event`, and its store is called inside: naming the peer just before is
-//!   enough.
-//! - **A refusal that arrives.** When the store refuses a record it resets the stream, but forgets to wake it: the other
-//!   side would wait for its own timeout, and the stream would stay open. The answer to a refused put is an empty one to
-//!   another question instead, which js, go, py and rust alike take as "not put".
-//! - **No dials.** A walk would dial whatever addresses a peer answers with. Here it learns at once that the peer cannot be
-//!   reached, and goes on with those that are connected.
-//! - **No bootstrap of nobody.** A new listener makes it bootstrap, which in an empty table is a warning in the log; so it is
-//!   not told of listeners. It does not need them: a node says where it listens through membership.
-//! - **No automatic bootstrap.** A peer that is new to a table of fewer than 20 starts a walk to our own id and one to a random
-//!   id for each bucket, which cannot be turned off from outside: with 64 members it cost each some per cent of a core for
-//!   seconds after a join. Membership names everybody, so such a walk is ended as soon as it is seen.
+//! - **The store doesn't learn who sent a request**, so it can't limit rates. The wrapper sets the requester before
+//!   each `on_connection_handler_event`, inside which the store is called.
+//! - **A refused put gets no answer**: the stream is reset but not woken, so the client waits for its timeout. The
+//!   wrapper answers every put with an empty `GET_VALUE` response, which the JavaScript, Go, Python and Rust clients
+//!   treat as a failed put.
+//! - **A lookup dials any address that a peer returns.** The wrapper fails these dials at once, and the lookup continues
+//!   with connected peers.
+//! - **A new listener starts a bootstrap**, which logs a warning if the table is empty. The wrapper hides listeners;
+//!   membership distributes a node's addresses.
+//! - **A new peer in a table of fewer than 20 starts a bootstrap** that can't be disabled. With 64 members it cost each
+//!   of them several per cent of a core for seconds after a join. The wrapper cancels it.
 
-use super::origin::Origin;
-use super::store::{Blobs, Store};
+use super::store::Store;
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::kad::store::MemoryStore;
@@ -28,25 +23,22 @@ use libp2p::swarm::{
     ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
-use std::collections::HashMap;
 use std::task::{Context, Poll};
 
 /// What Kademlia tells its handlers: a public type in a private module. It is the same for every store.
 type ToHandler = THandlerInEvent<Behaviour<MemoryStore>>;
 
-/// Kademlia as a server, see the module's doc.
-pub(crate) struct Attended<B: Blobs> {
-    pub(super) kad: Behaviour<Store<B>>,
-    /// Where connections come from that others began.
-    origins: HashMap<ConnectionId, Origin>,
+/// Kademlia in server mode that never dials.
+pub(crate) struct Attended {
+    pub(super) kad: Behaviour<Store>,
 }
 
-impl<B: Blobs> Attended<B> {
-    /// Serves at once, whatever addresses are known to be reachable from outside.
-    pub(super) fn new(me: PeerId, store: Store<B>, config: kad::Config) -> Self {
-        let mut kad = Behaviour::with_config(me, store, config);
+impl Attended {
+    /// Starts in server mode, without waiting for a confirmed external address.
+    pub(super) fn new(me: PeerId, store: Store) -> Self {
+        let mut kad = Behaviour::with_config(me, store, super::config());
         kad.set_mode(Some(kad::Mode::Server));
-        Attended { kad, origins: HashMap::new() }
+        Attended { kad }
     }
 
     /// Ends the walks that nobody asked for. Whether there was one.
@@ -62,8 +54,8 @@ impl<B: Blobs> Attended<B> {
     }
 }
 
-impl<B: Blobs> NetworkBehaviour for Attended<B> {
-    type ConnectionHandler = <Behaviour<Store<B>> as NetworkBehaviour>::ConnectionHandler;
+impl NetworkBehaviour for Attended {
+    type ConnectionHandler = <Behaviour<Store> as NetworkBehaviour>::ConnectionHandler;
     type ToSwarm = Event;
 
     fn handle_established_inbound_connection(
@@ -73,11 +65,7 @@ impl<B: Blobs> NetworkBehaviour for Attended<B> {
         local: &Multiaddr,
         from: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        let handler = self.kad.handle_established_inbound_connection(id, peer, local, from)?;
-        if let Some(origin) = Origin::of(from) {
-            self.origins.insert(id, origin);
-        }
-        Ok(handler)
+        self.kad.handle_established_inbound_connection(id, peer, local, from)
     }
 
     fn handle_established_outbound_connection(
@@ -94,20 +82,13 @@ impl<B: Blobs> NetworkBehaviour for Attended<B> {
     // `handle_pending_outbound_connection` is not passed on: the addresses of a dial are the dialler's alone.
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
-        match &event {
-            FromSwarm::ConnectionClosed(closed) => self.origins.remove(&closed.connection_id),
-            // Another behaviour may refuse a connection that this one has taken.
-            FromSwarm::ListenFailure(failure) => self.origins.remove(&failure.connection_id),
-            _ => None,
-        };
         if !matches!(event, FromSwarm::NewListenAddr(_)) {
             self.kad.on_swarm_event(event);
         }
     }
 
     fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
-        let origin = self.origins.get(&id).copied();
-        self.kad.store_mut().attend(peer, origin);
+        self.kad.store_mut().set_requester(peer);
         self.kad.on_connection_handler_event(peer, id, event);
     }
 
@@ -129,7 +110,8 @@ impl<B: Blobs> NetworkBehaviour for Attended<B> {
                 Poll::Ready(ToSwarm::NotifyHandler {
                     peer_id,
                     handler,
-                    event: ToHandler::Reset(request_id),
+                    // A put that names this node as its publisher is acknowledged without a call of the store.
+                    event: ToHandler::Reset(request_id) | ToHandler::PutRecordRes { request_id, .. },
                 }) => {
                     let event =
                         ToHandler::GetRecordRes { record: None, closer_peers: Vec::new(), request_id };

@@ -5,47 +5,37 @@
 //! table stays empty, so it lists no closer peers: members are nobody's business outside, and where other members'
 //! doors are is not announced yet.
 
+use super::Records;
 use super::attended::Attended;
-use super::disk::{self, Disk};
-use super::guests::{DoorShelf, Guests};
-use super::meter::Meter;
 use super::refusals::{Reason, Refusals};
 use super::store::Store;
 use super::threshold::Threshold;
-use super::{Records, config};
 use crate::events::LogEvent;
 use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, OpenDoor};
 use chinwag_base::limits::{DOOR_IDLE_MS_MAX, DOOR_STREAMS_MAX};
 use chinwag_base::{Address, Keypair};
-use chinwag_dht::BlobHash;
-use chinwag_os::clock;
 use chinwag_os::lock;
 use futures::StreamExt;
 use libp2p::swarm::{ListenError, NetworkBehaviour, Swarm, SwarmEvent};
 use libp2p::{PeerId, Transport, identify, ping, swarm};
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::task::JoinHandle;
 
 /// How long a stranger may take to encrypt its connection.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// How often blobs that have ended are dropped.
-const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 
 /// A running door. It closes with [`Door::close`], or when it is dropped.
 pub(crate) struct Door {
     me: PeerId,
-    guests: Arc<Mutex<Guests>>,
     refusals: Refusals,
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
-    task: Mutex<Option<(tokio::task::JoinHandle<()>, JoinHandle<()>)>>,
+    task: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// What the task tells the status.
@@ -60,41 +50,28 @@ struct Behaviour {
     threshold: Threshold,
     identify: identify::Behaviour,
     ping: ping::Behaviour,
-    kad: Attended<DoorShelf>,
+    kad: Attended,
 }
 
 struct Task {
     swarm: Swarm<Behaviour>,
-    guests: Arc<Mutex<Guests>>,
-    disk: Disk,
     refusals: Refusals,
     shared: Arc<Shared>,
 }
 
 impl Door {
-    /// Reads the guests' blobs from the file at `path` and binds every listener; when it returns, programs may connect. The
-    /// door has a key of its own, and `records` are the members'.
+    /// Binds all listeners. Clients can connect when it returns. `keypair` is the gateway's own, not the node's.
     ///
     /// # Errors
-    /// If an address is taken, or the file cannot be used. Nothing is left running.
+    /// If an address is taken. Nothing is left running.
     pub(crate) async fn open(
         keypair: &Keypair,
         listen: &[Address],
-        path: &Path,
         records: Records,
     ) -> Result<Self, Failure> {
         let tell = records.tell.clone();
-        let (guests, disk, writer) = disk::open(path, clock::wall(), tell.clone())?;
-        let guests = Arc::new(Mutex::new(guests));
-        let refusals = Refusals::new("door", tell.clone());
-        let shelf = DoorShelf {
-            me: keypair.id(),
-            guests: guests.clone(),
-            disk: disk.clone(),
-            shelf: records.shelf,
-            meter: Mutex::new(Meter::new(Instant::now())),
-        };
-        let mut swarm = swarm(keypair, Store::new(shelf, refusals.clone()))
+        let refusals = Refusals::new(tell.clone());
+        let mut swarm = swarm(keypair, Store::for_external_clients(records.shelf, refusals.clone()))
             .map_err(|why| Failure::new(Kind::Internal, "the open door cannot be set up").because(why))?;
         let me = *swarm.local_peer_id();
         let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
@@ -104,10 +81,9 @@ impl Door {
         })?;
         let shared = Arc::new(Shared { listening: Mutex::new(listening), inside: AtomicUsize::new(0) });
         let (stop, stopped) = watch::channel(false);
-        let task =
-            Task { swarm, guests: guests.clone(), disk, refusals: refusals.clone(), shared: shared.clone() };
-        let task = Mutex::new(Some((tokio::spawn(task.run(stopped)), writer)));
-        let door = Door { me, guests, refusals, shared, stop, task };
+        let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
+        let task = Mutex::new(Some(tokio::spawn(task.run(stopped))));
+        let door = Door { me, refusals, shared, stop, task };
         let addresses = door.status().addresses.join(" ");
         tell.tell(
             LogEvent::new(Level::Info, "door.opened")
@@ -119,37 +95,27 @@ impl Door {
 
     /// What `GET /v1/status` says of the door.
     pub(crate) fn status(&self) -> OpenDoor {
-        let guests = lock(&self.guests);
         let listening = lock(&self.shared.listening);
         let usable = listening.0.iter().filter(|address| address.is_usable());
         OpenDoor {
             peer: self.me.to_base58(),
             addresses: usable.map(|address| format!("{address}/p2p/{}", self.me)).collect(),
             connections: self.shared.inside.load(Ordering::Relaxed) as u64,
-            records: guests.len() as u64,
-            bytes: guests.bytes() as u64,
             refused: self.refusals.counts(),
         }
     }
 
-    /// A blob that came in through the door, for the overlay to read.
-    pub(crate) fn get(&self, hash: &BlobHash) -> Option<Arc<[u8]>> {
-        lock(&self.guests).get(hash, clock::wall())
-    }
-
-    /// Closes every connection and the file. What was put is on the disk when this returns.
+    /// Closes all connections and listeners.
     pub(crate) async fn close(&self) {
         self.stop.send_replace(true);
         let task = lock(&self.task).take();
-        if let Some((task, writer)) = task {
+        if let Some(task) = task {
             let _ended = task.await;
-            // The writer ends once the task has dropped its end of the channel.
-            let _joined = tokio::task::spawn_blocking(move || writer.join()).await;
         }
     }
 }
 
-fn swarm(keypair: &Keypair, store: Store<DoorShelf>) -> Result<Swarm<Behaviour>, String> {
+fn swarm(keypair: &Keypair, store: Store) -> Result<Swarm<Behaviour>, String> {
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
     let transport = bare_within(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
@@ -165,7 +131,7 @@ fn swarm(keypair: &Keypair, store: Store<DoorShelf>) -> Result<Swarm<Behaviour>,
         threshold: Threshold::default(),
         identify: identify::Behaviour::new(identify),
         ping: ping::Behaviour::default(),
-        kad: Attended::new(me, store, config()),
+        kad: Attended::new(me, store),
     };
     let config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(Duration::from_millis(DOOR_IDLE_MS_MAX))
@@ -175,15 +141,9 @@ fn swarm(keypair: &Keypair, store: Store<DoorShelf>) -> Result<Swarm<Behaviour>,
 
 impl Task {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        let mut expire = interval(EXPIRE_EVERY);
-        expire.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
-                _ = expire.tick() => {
-                    let ended = lock(&self.guests).expire(clock::wall());
-                    self.disk.remove(ended);
-                }
                 // True, or nobody holds the door any more.
                 _ = stopped.wait_for(|stop| *stop) => return,
             }
@@ -199,7 +159,7 @@ impl Task {
                 ..
             } => {
                 if let Ok(reason) = cause.downcast::<Reason>() {
-                    self.refusals.connection(send_back_addr.to_string(), reason);
+                    self.refusals.report(send_back_addr, reason);
                 }
             }
             SwarmEvent::ConnectionEstablished { .. } | SwarmEvent::ConnectionClosed { .. } => {

@@ -1,34 +1,26 @@
-//! libp2p's Kademlia in front of the records: among members, and at the open door.
+//! Read-only access to the DHT's blobs through libp2p's Kademlia (Maymounkov and Mazières, IPTPS 2002).
 //!
-//! The overlay's own operations need no Kademlia: membership tells every owner, so they take one hop. Kademlia
-//! (Maymounkov and Mazières, IPTPS 2002) is for whoever does not know the members:
+//! The overlay's own operations don't use Kademlia: the member list gives the owners of a record, so a request takes
+//! one hop. Kademlia serves peers that don't have the member list:
 //!
 //! ```text
-//!  other members ── admission ── members' swarm ── Attended<MemberShelf> ─┐
-//!                                                                         ├── Shelf (the record store)
-//!  js, go, python ── threshold ── the door's swarm ── Attended<DoorShelf> ┤
-//!                    (own key)                                            └── Guests (apart, bounded, 48 h)
+//!  members ────────── admission ────────── members' swarm ──┐
+//!                                                           ├── NoDialKad ── ReadOnlyStore ── BlobStore
+//!  external clients ─ connection limits ── gateway's swarm ─┘
 //! ```
 //!
-//! - **Among members** (`members`) a walk finds owners while a node's view is still partial. Buckets are filled by hand
-//!   from the members that are connected, and a walk asks these alone: whom to dial is membership's decision.
-//! - **The open door** (`door`) is a swarm of its own with a key of its own, off unless asked for. Any libp2p program may
-//!   connect and is served identify, ping and Kademlia, within limits, and nothing else. No stranger comes near the
-//!   members' swarm.
-//! - **Only blobs travel here**, as raw bytes under `/chinwag/blob/<sha256 in hexadecimal>`: a blob proves itself,
-//!   whoever sends it. Cells never leave through Kademlia.
-//! - **Validation is inside `RecordStore::put`** (`shelf`, `guests`). libp2p-kad acknowledges a put as soon as the
-//!   store has taken it (and, with `FilterBoth`, before anybody has decided), so what is wrong must be refused there.
-//!   The acknowledgement promises memory only; the disk follows a moment later.
+//! - **Members** look up blobs while their member list is incomplete. The routing table holds the connected members,
+//!   and a lookup queries only those: membership decides about dials.
+//! - **The gateway** (`--open`) is a second swarm with its own key. It serves identify, ping and Kademlia to any libp2p
+//!   program, within limits.
+//! - **Only blobs are served**, as raw bytes under `/chinwag/blob/<SHA-256 in hexadecimal>`, because the receiver can
+//!   verify them by their hash.
+//! - **Puts and provider records are refused.** Writes go through the API, which replicates them.
 
 mod attended;
-pub(crate) mod disk;
 pub(crate) mod door;
-mod guests;
 pub(crate) mod members;
 mod meter;
-mod origin;
-mod providers;
 mod refusals;
 pub(crate) mod shelf;
 mod store;
@@ -38,11 +30,11 @@ mod threshold;
 
 pub(crate) use attended::Attended;
 pub(crate) use door::Door;
-pub(crate) use members::{MemberShelf, Walks, members};
+pub(crate) use members::{Walks, members};
 pub(crate) use refusals::Teller;
 pub(crate) use shelf::Shelf;
 
-use chinwag_base::limits::{KAD_MESSAGE_BYTES_MAX, RECORD_LIFE_MS_MAX};
+use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;
 use libp2p::kad;
 use std::num::NonZeroUsize;
@@ -79,8 +71,6 @@ fn config() -> kad::Config {
         .set_max_packet_size(KAD_MESSAGE_BYTES_MAX)
         .set_kbucket_inserts(kad::BucketInserts::Manual)
         .set_record_filtering(kad::StoreInserts::Unfiltered)
-        .set_record_ttl(Some(Duration::from_millis(RECORD_LIFE_MS_MAX)))
-        .set_provider_record_ttl(Some(Duration::from_millis(RECORD_LIFE_MS_MAX)))
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None)

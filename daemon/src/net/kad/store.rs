@@ -1,99 +1,117 @@
-//! The store that libp2p's Kademlia calls: blobs by their keys, and providers. Whose blobs these are is a [`Blobs`].
+//! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs, and refuses puts and provider records.
 
-use super::origin::Origin;
-use super::providers::Providers;
+use super::meter::Meter;
 use super::refusals::{Reason, Refusals};
-use super::shelf::blob_of;
-use chinwag_dht::BlobHash;
+use super::shelf::Shelf;
+use chinwag_dht::{BlobHash, Content, RecordKey as DhtKey};
+use chinwag_os::lock;
 use libp2p::PeerId;
 use libp2p::kad::store::{self, RecordStore};
 use libp2p::kad::{ProviderRecord, Record, RecordKey};
 use std::borrow::Cow;
 use std::iter::Empty;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
-/// The blobs that one swarm serves.
-pub(crate) trait Blobs: Send + 'static {
-    /// The bytes of a blob for this peer.
-    fn get(&self, hash: BlobHash, peer: Option<PeerId>) -> Result<Option<Arc<[u8]>>, Reason>;
-    /// Takes a record that this peer has put. On a refusal, the text says why where the reason alone does not.
-    fn put(
-        &mut self,
-        record: Record,
-        peer: PeerId,
-        origin: Option<Origin>,
-    ) -> Result<(), (Reason, Option<String>)>;
+/// Serves the blobs of a [`Shelf`] to the peers of one swarm.
+pub(crate) struct Store {
+    blobs: Arc<dyn Shelf>,
+    /// `None` in the members' swarm, which has no rate limits.
+    external: Option<ExternalClients>,
+    /// The sender of the request that is being handled.
+    requester: Option<PeerId>,
 }
 
-pub(crate) struct Store<B> {
-    blobs: B,
-    providers: Providers,
+/// Rate limits and refusal counters for peers that aren't members.
+struct ExternalClients {
+    /// Behind a lock because `RecordStore::get` takes `&self`.
+    limiter: Mutex<Meter>,
     refusals: Refusals,
-    /// The peer that is served at this moment.
-    peer: Option<PeerId>,
-    /// And from where it is connected.
-    origin: Option<Origin>,
 }
 
-impl<B> Store<B> {
-    pub(super) fn new(blobs: B, refusals: Refusals) -> Self {
-        Store { blobs, providers: Providers::new(refusals.clone()), refusals, peer: None, origin: None }
+impl Store {
+    pub(super) fn for_members(blobs: Arc<dyn Shelf>) -> Self {
+        Store { blobs, external: None, requester: None }
     }
 
-    /// What follows, until the next call, is for this peer, which is connected from there.
-    pub(super) fn attend(&mut self, peer: PeerId, origin: Option<Origin>) {
-        (self.peer, self.origin) = (Some(peer), origin);
+    pub(super) fn for_external_clients(blobs: Arc<dyn Shelf>, refusals: Refusals) -> Self {
+        let limiter = Mutex::new(Meter::new(Instant::now()));
+        Store { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
+    }
+
+    /// Attributes the following calls to `peer`.
+    pub(super) fn set_requester(&mut self, peer: PeerId) {
+        self.requester = Some(peer);
+    }
+
+    fn blob(&self, hash: BlobHash) -> Option<Arc<[u8]>> {
+        match self.blobs.get(&DhtKey::Blob(hash))?.content {
+            Content::Blob(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// A rate-limited get. A miss starts a fetch from the blob's owners, so that the client's next get succeeds.
+    fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Arc<[u8]>> {
+        let (peer, now) = (self.requester?, Instant::now());
+        let mut limiter = lock(&external.limiter);
+        if !limiter.allow_get(peer, now) {
+            external.refusals.report(peer, Reason::GetRate);
+            return None;
+        }
+        let found = self.blob(hash);
+        match &found {
+            Some(bytes) => limiter.count_sent(peer, bytes.len()),
+            None if limiter.allow_fetch(peer, now) => self.blobs.fetch(hash),
+            None => {}
+        }
+        found
+    }
+
+    fn report_write(&self) {
+        if let (Some(external), Some(peer)) = (&self.external, self.requester) {
+            external.refusals.report(peer, Reason::ReadOnly);
+        }
     }
 }
 
-impl<B: Blobs> RecordStore for Store<B> {
+impl RecordStore for Store {
     type RecordsIter<'a> = Empty<Cow<'a, Record>>;
     type ProvidedIter<'a> = Empty<Cow<'a, ProviderRecord>>;
 
     fn get(&self, key: &RecordKey) -> Option<Cow<'_, Record>> {
-        let found = self.blobs.get(blob_of(key)?, self.peer).unwrap_or_else(|reason| {
-            self.refusals.record(self.peer, reason, None);
-            None
-        });
-        found.map(|bytes| Cow::Owned(Record::new(key.clone(), bytes.to_vec())))
+        let DhtKey::Blob(hash) = DhtKey::from_bytes(key.as_ref())? else { return None };
+        let bytes = match &self.external {
+            Some(external) => self.blob_for_client(external, hash),
+            None => self.blob(hash),
+        }?;
+        Some(Cow::Owned(Record::new(key.clone(), bytes.to_vec())))
     }
 
-    fn put(&mut self, record: Record) -> store::Result<()> {
-        let put = match self.peer {
-            Some(peer) => self.blobs.put(record, peer, self.origin),
-            None => Err((Reason::Key, None)),
-        };
-        put.map_err(|(reason, why)| {
-            self.refusals.record(self.peer, reason, why.as_deref());
-            match reason {
-                Reason::Size => store::Error::ValueTooLarge,
-                _ => store::Error::MaxRecords,
-            }
-        })
+    fn put(&mut self, _record: Record) -> store::Result<()> {
+        self.report_write();
+        Err(store::Error::MaxRecords)
     }
 
-    /// Nothing: what has ended goes by itself.
     fn remove(&mut self, _key: &RecordKey) {}
 
-    /// None, because Kademlia's own republishing is off.
+    /// Empty: only republishing uses it, which is off.
     fn records(&self) -> Self::RecordsIter<'_> {
         std::iter::empty()
     }
 
-    fn add_provider(&mut self, record: ProviderRecord) -> store::Result<()> {
-        self.providers.add(record)
+    fn add_provider(&mut self, _record: ProviderRecord) -> store::Result<()> {
+        self.report_write();
+        Err(store::Error::MaxProvidedKeys)
     }
 
-    fn providers(&self, key: &RecordKey) -> Vec<ProviderRecord> {
-        self.providers.of(key)
+    fn providers(&self, _key: &RecordKey) -> Vec<ProviderRecord> {
+        Vec::new()
     }
 
-    /// None: this daemon provides nothing in its own name.
     fn provided(&self) -> Self::ProvidedIter<'_> {
         std::iter::empty()
     }
 
-    fn remove_provider(&mut self, key: &RecordKey, peer: &PeerId) {
-        self.providers.remove(key, peer);
-    }
+    fn remove_provider(&mut self, _key: &RecordKey, _peer: &PeerId) {}
 }

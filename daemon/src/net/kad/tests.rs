@@ -1,24 +1,22 @@
 //! Programs at the open door, in libp2p's own Rust, and members that walk.
 
 use super::door::Door;
-use super::origin::Origin;
 use super::refusals::Teller;
 use super::shelf::Shelf;
-use super::{PROTOCOL, Records, disk};
+use super::{PROTOCOL, Records};
 use crate::events::LogEvent;
 use chinwag_base::Keypair;
-use chinwag_base::limits::{DOOR_PEER_PUTS_PER_MINUTE_MAX, RECORD_BYTES_MAX};
-use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey, ValidRecord};
+use chinwag_base::limits::{DOOR_CONNECTIONS_PER_IP_MAX, RECORD_BYTES_MAX};
+use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
 use chinwag_os::clock;
 use futures::StreamExt;
 use libp2p::core::Transport;
 use libp2p::core::upgrade::Version;
 use libp2p::kad::store::{MemoryStore, MemoryStoreConfig};
-use libp2p::kad::{self, GetProvidersOk, GetRecordOk, QueryId, QueryResult, Quorum, Record};
+use libp2p::kad::{self, GetRecordOk, QueryId, QueryResult, Quorum, Record};
 use libp2p::swarm::{Swarm, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, identity, noise, swarm, tcp, yamux};
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -36,27 +34,19 @@ pub(crate) struct MemoryShelf {
 impl MemoryShelf {
     pub(crate) fn holding(blobs: &[&[u8]]) -> Arc<Self> {
         let shelf = Arc::new(MemoryShelf::default());
-        for bytes in blobs {
-            let record = DhtRecord::blob(bytes.to_vec(), key(9).id(), clock::wall());
-            shelf.put(record.validate(clock::wall()).unwrap()).unwrap();
-        }
+        blobs.iter().for_each(|bytes| shelf.insert(bytes));
         shelf
     }
 
-    pub(crate) fn has(&self, bytes: &[u8]) -> bool {
-        self.get(&RecordKey::Blob(BlobHash::of(bytes))).is_some()
+    fn insert(&self, bytes: &[u8]) {
+        let record = DhtRecord::blob(bytes.to_vec(), key(9).id(), clock::wall());
+        self.records.lock().unwrap().insert(record.key.clone(), record);
     }
 }
 
 impl Shelf for MemoryShelf {
     fn get(&self, key: &RecordKey) -> Option<DhtRecord> {
         self.records.lock().unwrap().get(key).cloned()
-    }
-
-    fn put(&self, record: ValidRecord) -> Result<(), String> {
-        let record = record.into_record();
-        self.records.lock().unwrap().insert(record.key.clone(), record);
-        Ok(())
     }
 
     fn fetch(&self, hash: BlobHash) {
@@ -70,13 +60,13 @@ fn key(seed: u8) -> Keypair {
 
 type Rows = Arc<Mutex<Vec<LogEvent>>>;
 
-async fn open(dir: &Path, shelf: Arc<MemoryShelf>) -> (Door, Rows) {
+async fn open(shelf: Arc<MemoryShelf>) -> (Door, Rows) {
     let rows = Rows::default();
     let told = rows.clone();
     let tell = Teller::new(move |row| told.lock().unwrap().push(row));
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
-    let door = Door::open(&key(1), &listen, &dir.join("door.redb"), Records { shelf, tell }).await;
+    let door = Door::open(&key(1), &listen, Records { shelf, tell }).await;
     (door.unwrap_or_else(|failure| panic!("{failure}")), rows)
 }
 
@@ -101,6 +91,8 @@ impl Program {
             .multiplex(yamux::Config::default())
             .boxed();
         let mut config = kad::Config::new(PROTOCOL);
+        // Longer than a test waits, so that a request without an answer fails the test.
+        config.set_substreams_timeout(2 * PATIENCE);
         config.set_max_packet_size(1024 * 1024).set_periodic_bootstrap_interval(None);
         let limits = MemoryStoreConfig { max_value_bytes: 1024 * 1024, ..MemoryStoreConfig::default() };
         let kad = kad::Behaviour::with_config(me, MemoryStore::with_config(me, limits), config);
@@ -145,9 +137,8 @@ impl Program {
         .await
     }
 
-    /// Whether the door took the record.
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> bool {
-        let record = Record::new(key.to_vec(), value.to_vec());
+    /// Returns whether the put was acknowledged.
+    async fn put(&mut self, record: Record) -> bool {
         let door = *self.swarm.connected_peers().next().unwrap();
         let id = self.swarm.behaviour_mut().put_record_to(record, [door].into_iter(), Quorum::One);
         self.answer(|of, result, _| match result {
@@ -155,10 +146,6 @@ impl Program {
             _ => None,
         })
         .await
-    }
-
-    async fn put_blob(&mut self, value: &[u8]) -> bool {
-        self.put(&name(value), value).await
     }
 
     async fn get(&mut self, key: &[u8]) -> Option<Vec<u8>> {
@@ -178,54 +165,56 @@ fn name(value: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_program_puts_and_gets_blobs_and_nothing_else() {
-    let dir = tempfile::tempdir().unwrap();
-    let shelf = MemoryShelf::holding(&[b"a member's"]);
-    let (door, rows) = open(dir.path(), shelf.clone()).await;
-    let (mut ada, mut bob) = (Program::at(&door).await, Program::at(&door).await);
+async fn a_client_gets_blobs_of_every_size() {
     let largest = vec![7; RECORD_BYTES_MAX];
-    for value in [&b"hello"[..], b"", &largest] {
-        assert!(ada.put_blob(value).await, "{} bytes", value.len());
-        assert_eq!(bob.get(&name(value)).await.as_deref(), Some(value));
-        assert_eq!(door.get(&BlobHash::of(value)).as_deref(), Some(value));
-        assert!(!shelf.has(value), "it never comes among the members' records");
+    let blobs = [&b"hello"[..], b"", &largest];
+    let (door, _) = open(MemoryShelf::holding(&blobs)).await;
+    let mut ada = Program::at(&door).await;
+    for value in blobs {
+        assert_eq!(ada.get(&name(value)).await.as_deref(), Some(value));
     }
-    assert_eq!(bob.get(&name(b"a member's")).await.as_deref(), Some(&b"a member's"[..]));
-
-    assert!(!ada.put(&name(b"forged"), b"other bytes").await);
-    assert!(!ada.put(b"/chinwag/cell/greeting", b"x").await);
-    assert!(!ada.put(b"/pk/x", b"x").await);
-    assert!(!ada.put_blob(&vec![8; RECORD_BYTES_MAX + 1]).await);
-    let refused = door.status().refused;
-    let expected = [("hash", 1), ("key", 2), ("size", 1)].map(|(reason, n)| (reason.to_owned(), n));
-    assert_eq!(refused, expected.into());
-    assert!(format!("{:?}", rows.lock().unwrap()).contains("its bytes have another hash"));
     let status = door.status();
-    assert_eq!((status.records, status.connections), (3, 2));
+    assert_eq!((status.connections, status.refused.len()), (1, 0));
+    door.close().await;
+}
+
+#[tokio::test]
+async fn a_put_is_refused_and_the_connection_stays_usable() {
+    let (door, rows) = open(MemoryShelf::holding(&[b"stored"])).await;
+    let mut ada = Program::at(&door).await;
+    for (key, value) in [(name(b"new"), &b"new"[..]), (name(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
+    {
+        assert!(!ada.put(Record::new(key, value.to_vec())).await);
+    }
+    assert_eq!(door.status().refused, [("read_only".to_owned(), 3)].into());
+    assert!(format!("{:?}", rows.lock().unwrap()).contains("read-only"));
+    // libp2p-kad acknowledges its own records without asking the store.
+    let publisher = door.status().peer.parse().ok();
+    assert!(!ada.put(Record { publisher, ..Record::new(name(b"new"), b"new".to_vec()) }).await);
+
+    assert_eq!(ada.get(&name(b"new")).await, None);
+    assert_eq!(ada.get(&name(b"stored")).await.as_deref(), Some(&b"stored"[..]));
     door.close().await;
 }
 
 #[tokio::test]
 async fn a_miss_asks_the_overlay_and_a_cell_never_does() {
-    let dir = tempfile::tempdir().unwrap();
     let shelf = Arc::new(MemoryShelf::default());
-    let (door, _) = open(dir.path(), shelf.clone()).await;
+    let (door, _) = open(shelf.clone()).await;
     let mut ada = Program::at(&door).await;
     assert_eq!(ada.get(&name(b"elsewhere")).await, None);
     assert_eq!(ada.get(b"/chinwag/cell/greeting").await, None);
     assert_eq!(*shelf.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
     // The overlay has answered, and the second question finds it.
-    let fetched = DhtRecord::blob(b"elsewhere".to_vec(), key(9).id(), clock::wall());
-    shelf.put(fetched.validate(clock::wall()).unwrap()).unwrap();
+    shelf.insert(b"elsewhere");
     assert_eq!(ada.get(&name(b"elsewhere")).await.as_deref(), Some(&b"elsewhere"[..]));
     door.close().await;
 }
 
 #[tokio::test]
-async fn a_program_says_that_it_provides_a_blob_and_another_hears_of_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let (door, _) = open(dir.path(), Arc::default()).await;
-    let (mut ada, mut bob) = (Program::at(&door).await, Program::at(&door).await);
+async fn a_provider_record_is_refused() {
+    let (door, _) = open(Arc::default()).await;
+    let mut ada = Program::at(&door).await;
     let reachable: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     ada.swarm.add_external_address(reachable);
     ada.swarm.behaviour_mut().start_providing(name(b"large").into()).unwrap();
@@ -234,68 +223,20 @@ async fn a_program_says_that_it_provides_a_blob_and_another_hears_of_it() {
         _ => None,
     })
     .await;
-    // A provider is announced without an answer, so it may still be on its way when the first question comes.
-    let me = *ada.swarm.local_peer_id();
-    let search = async {
-        loop {
-            bob.swarm.behaviour_mut().get_providers(name(b"large").into());
-            let told = bob.answer(|_, result, _| match result {
-                QueryResult::GetProviders(Ok(GetProvidersOk::FoundProviders { providers, .. })) => {
-                    Some(providers.contains(&me))
-                }
-                _ => Some(false),
-            });
-            // The provider's own connection is driven here too.
-            let found = tokio::select! {
-                found = told => found,
-                never = ada.until(|_| None::<bool>) => never,
-            };
-            if found {
-                return;
-            }
+    // `ADD_PROVIDER` has no response. The client's swarm is polled until the refusal is counted.
+    let refused = async {
+        while door.status().refused.is_empty() {
+            let _elapsed = timeout(Duration::from_millis(5), ada.swarm.select_next_some()).await;
         }
     };
-    timeout(PATIENCE, search).await.expect("bob hears of ada");
-    door.close().await;
-}
-
-#[tokio::test]
-async fn what_was_put_is_there_when_the_door_opens_again() {
-    let dir = tempfile::tempdir().unwrap();
-    let (door, _) = open(dir.path(), Arc::default()).await;
-    assert!(Program::at(&door).await.put_blob(b"stays").await);
-    let peer = door.status().peer;
-    door.close().await;
-    let path = dir.path().join("door.redb");
-    let (guests, disk, writer) = disk::open(&path, clock::wall(), Teller::new(|_| {})).unwrap();
-    assert_eq!(guests.origins(), [Origin::V4([127, 0, 0, 1])], "and its address is counted for it");
-    drop(disk);
-    writer.join().unwrap();
-    let (door, _) = open(dir.path(), Arc::default()).await;
-    assert_eq!((door.status().peer, door.status().records), (peer, 1));
-    assert_eq!(Program::at(&door).await.get(&name(b"stays")).await.as_deref(), Some(&b"stays"[..]));
-    door.close().await;
-}
-
-#[tokio::test]
-async fn a_guest_that_puts_too_much_is_slowed_and_others_are_not() {
-    let dir = tempfile::tempdir().unwrap();
-    let (door, _) = open(dir.path(), Arc::default()).await;
-    let (mut ada, mut bob) = (Program::at(&door).await, Program::at(&door).await);
-    for n in 0..DOOR_PEER_PUTS_PER_MINUTE_MAX {
-        assert!(ada.put_blob(&n.to_be_bytes()).await, "{n}");
-    }
-    assert!(!ada.put_blob(b"one more").await);
-    assert_eq!(door.status().refused["rate"], 1);
-    assert!(bob.put_blob(b"one more").await);
+    timeout(PATIENCE, refused).await.expect("the provider record arrives");
+    assert_eq!(door.status().refused, [("read_only".to_owned(), 1)].into());
     door.close().await;
 }
 
 #[tokio::test]
 async fn a_crowd_from_one_address_is_counted_and_told() {
-    use chinwag_base::limits::DOOR_CONNECTIONS_PER_IP_MAX;
-    let dir = tempfile::tempdir().unwrap();
-    let (door, _) = open(dir.path(), Arc::default()).await;
+    let (door, _) = open(MemoryShelf::holding(&[b"stored"])).await;
     let mut inside = Vec::new();
     for _ in 0..DOOR_CONNECTIONS_PER_IP_MAX {
         inside.push(Program::at(&door).await);
@@ -304,6 +245,6 @@ async fn a_crowd_from_one_address_is_counted_and_told() {
     let status = door.status();
     assert_eq!(status.refused, [("ip_connections".to_owned(), 1)].into());
     assert_eq!(status.connections, DOOR_CONNECTIONS_PER_IP_MAX as u64);
-    assert!(inside[0].put_blob(b"those inside are served").await);
+    assert!(inside[0].get(&name(b"stored")).await.is_some(), "connected clients are still served");
     door.close().await;
 }

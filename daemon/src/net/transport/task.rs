@@ -41,7 +41,7 @@ pub(super) enum Command {
 struct Behaviour {
     lanes: Lanes,
     identify: identify::Behaviour,
-    kad: kad::Attended<kad::MemberShelf>,
+    kad: kad::Attended,
 }
 
 /// The swarm and its task's state.

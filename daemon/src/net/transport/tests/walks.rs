@@ -4,7 +4,7 @@ use super::harness::{Book, Node, TCP, config, connect, grant_for, key};
 use crate::net::kad::Shelf;
 use crate::net::kad::tests::MemoryShelf;
 use crate::net::transport::{Happening, start};
-use chinwag_dht::{BlobHash, Record, RecordKey, ValidRecord};
+use chinwag_dht::{BlobHash, Record, RecordKey};
 use chinwag_os::clock;
 use std::sync::Arc;
 
@@ -23,10 +23,6 @@ struct Liar;
 impl Shelf for Liar {
     fn get(&self, _key: &RecordKey) -> Option<Record> {
         Some(Record::blob(*b"a lie", key(1).id(), clock::wall()))
-    }
-
-    fn put(&self, _record: ValidRecord) -> Result<(), String> {
-        Err("it takes nothing".into())
     }
 
     fn fetch(&self, _hash: BlobHash) {}
