@@ -61,7 +61,7 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
-    let exposure = gauges.exposure.clone();
+    let exposure = engine.exposure();
     let look = engine.query(|node, reporter, now| {
         let me = node.membership().me();
         let others = node.membership().members(now).filter(|member| member.id != me);

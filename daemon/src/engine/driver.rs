@@ -8,7 +8,7 @@ use crate::engine::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::history::Recorder;
 use crate::events::{LogEvent, Reporter};
-use crate::net::nat::Mapper;
+use crate::net::nat::{Exposure, Mapper};
 use crate::net::transport::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
 use crate::store::ages::AgesFile;
 use crate::store::dht::{RecordStorage, RecordsStored};
@@ -54,8 +54,6 @@ pub(crate) enum Command {
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
     /// Write the state down, and give back the room that its file does not need.
     Compact(oneshot::Sender<Result<Compacted, String>>),
-    /// Log an event from outside the node.
-    Tell(LogEvent),
     /// Stop.
     Stop(StopMode),
 }
@@ -117,6 +115,7 @@ pub(crate) struct Driver {
     pub(crate) ages: AgesFile,
     pub(crate) recorder: Recorder,
     pub(crate) gauges: Arc<Mutex<Gauges>>,
+    pub(crate) exposure: Arc<Mutex<Exposure>>,
     pub(crate) progress: Progress,
     pub(crate) addresses: watch::Sender<Vec<Address>>,
     pub(crate) turn: Turn,
@@ -395,7 +394,7 @@ impl Driver {
                 self.take_path(now, peer, path);
             }
             Happening::Seen { by, at } => {
-                lock(&self.gauges).exposure.sight(now, by, at);
+                lock(&self.exposure).sight(now, by, at);
                 self.announce(now);
             }
             Happening::Moved => {
@@ -430,7 +429,7 @@ impl Driver {
             }
             Happening::Listening(addresses) => {
                 self.addresses.send_replace(addresses.clone());
-                lock(&self.gauges).exposure.listen(addresses);
+                lock(&self.exposure).listen(addresses);
                 self.announce(now);
             }
             Happening::Refused { address, peer, why } => {
@@ -460,11 +459,11 @@ impl Driver {
     fn take_path(&mut self, now: Moment, peer: NodeId, path: Path) {
         lock(&self.gauges).connections.insert(peer, path);
         if path.route == Route::Internet && !path.dialled {
-            lock(&self.gauges).exposure.reach();
+            lock(&self.exposure).reach();
         }
         self.handle(now, Membership::Route { peer, route: path.route });
         if let Some(own) = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip())) {
-            lock(&self.gauges).exposure.note_used(own);
+            lock(&self.exposure).note_used(own);
             self.announce(now);
         }
     }
@@ -472,7 +471,7 @@ impl Driver {
     /// Brings the addresses in our record up to date.
     fn announce(&mut self, now: Moment) {
         let addresses = {
-            let (membership, exposure) = (self.node.membership(), &mut lock(&self.gauges).exposure);
+            let (membership, exposure) = (self.node.membership(), &mut lock(&self.exposure));
             exposure.update(now, |peer| membership.route(peer) == Some(Route::Internet));
             if let Some(mapper) = &mut self.mapper {
                 mapper.follow(now, membership, exposure);
@@ -564,7 +563,6 @@ impl Driver {
                 self.handle(now, Gossip::WriteDown);
             }
             Command::Query(look) => look(&self.node, &self.reporter, now),
-            Command::Tell(row) => self.reporter.tell(clock::wall(), row, None),
             Command::Stop(ending) => self.end(ending),
         }
     }

@@ -1,6 +1,5 @@
 //! Traffic and faults, for the API.
 
-use crate::net::nat::Exposure;
 use crate::net::transport::Path;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +25,6 @@ pub(crate) struct Gauges {
     pub(crate) rates: Option<[f64; 3]>,
     /// How each connected peer is connected.
     pub(crate) connections: BTreeMap<NodeId, Path>,
-    /// How this machine is reached from the internet.
-    pub(crate) exposure: Exposure,
     /// Exchanges of state that timed out since the last complete one, by peer. Only members have exchanges, so it is
     /// bounded as they are.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,

@@ -26,7 +26,7 @@ use crate::engine::shelf::OverlayShelf;
 use crate::events::EventSink;
 use crate::events::history::{History, Recorder};
 use crate::events::{LogEvent, Reporter};
-use crate::net::kad::{self, Records, Teller};
+use crate::net::kad::{self, Shelf};
 use crate::net::nat::{Exposure, Mapper};
 use crate::net::transport::{self as network, Clocks, Network, NetworkConfig, NetworkError};
 use crate::store::ages::AgesFile;
@@ -73,6 +73,7 @@ pub(crate) struct Engine {
     /// This process life.
     generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
+    exposure: Arc<Mutex<Exposure>>,
     /// How the driver's task gets on.
     driving: Progress,
     network: Option<Network>,
@@ -156,12 +157,9 @@ impl Engine {
         // Without an overlay, a node is its own root and the only member.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
-        let served = Records {
-            shelf: Arc::new(OverlayShelf::new(records.reader(), &commands)),
-            tell: teller(&commands),
-        };
+        let blobs: Arc<dyn Shelf> = Arc::new(OverlayShelf::new(records.reader(), &commands));
         let open_door = match &credentials {
-            Some(_) => open(data_dir, config, &served).await?,
+            Some(_) => open(data_dir, config, blobs.clone(), log.clone()).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the door opens when it does";
@@ -176,9 +174,9 @@ impl Engine {
         };
         let verifier = Verifier::default();
         let authorizer =
-            Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log);
+            Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log.clone());
         let network = match &credentials {
-            Some(_) => Some(listen(data_dir, config, &keypair, &authorizer, served, &verifier).await?),
+            Some(_) => Some(listen(data_dir, config, &keypair, &authorizer, blobs, &verifier).await?),
             // Without an overlay there are no members that could connect.
             None => None,
         };
@@ -191,10 +189,10 @@ impl Engine {
         };
         reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
-        lock(&gauges).exposure =
-            Exposure::new(config.announce.iter().flat_map(|at| transports(*at)).collect());
+        let announced = config.announce.iter().flat_map(|at| transports(*at)).collect();
+        let exposure = Arc::new(Mutex::new(Exposure::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
-        let mapper = maps_ports.then(|| Mapper::start(gauges.clone(), teller(&commands)));
+        let mapper = maps_ports.then(|| Mapper::start(exposure.clone(), log));
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driving = Progress::default();
@@ -215,6 +213,7 @@ impl Engine {
             ages: ages_file,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
+            exposure: exposure.clone(),
             progress: driving.clone(),
             addresses,
             turn: Turn::default(),
@@ -230,6 +229,7 @@ impl Engine {
             authorizer,
             generation,
             gauges,
+            exposure,
             driving,
             network,
             clocks,
@@ -388,7 +388,12 @@ impl Engine {
         let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
     }
 
-    /// Traffic, addresses and faults, as they are now.
+    /// A snapshot of this node's listening and public addresses.
+    pub(crate) fn exposure(&self) -> Exposure {
+        lock(&self.exposure).clone()
+    }
+
+    /// Traffic and faults, as they are now.
     pub(crate) fn gauges(&self) -> Gauges {
         lock(&self.gauges).clone()
     }
@@ -566,24 +571,18 @@ fn node(
 }
 
 /// The open door, if it is asked for.
-async fn open(data_dir: &DataDir, config: &Config, served: &Records) -> Result<Option<kad::Door>, Failure> {
+async fn open(
+    data_dir: &DataDir,
+    config: &Config,
+    blobs: Arc<dyn Shelf>,
+    events: EventSink,
+) -> Result<Option<kad::Door>, Failure> {
     if config.open.is_empty() {
         return Ok(None);
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
-    kad::Door::open(&keypair, &listen, served.clone()).await.map(Some)
-}
-
-/// Tells rows through the driver, as long as there is one. It does not keep the driver running.
-fn teller(commands: &mpsc::Sender<Command>) -> Teller {
-    let commands = commands.downgrade();
-    Teller::new(move |row| {
-        if let Some(commands) = commands.upgrade() {
-            // A full queue: the driver has more urgent things to do.
-            let _ = commands.try_send(Command::Tell(row));
-        }
-    })
+    kad::Door::open(&keypair, &listen, blobs, events).await.map(Some)
 }
 
 async fn listen(
@@ -591,7 +590,7 @@ async fn listen(
     config: &Config,
     keypair: &Keypair,
     authorizer: &Authorizer,
-    served: Records,
+    blobs: Arc<dyn Shelf>,
     verifier: &Verifier,
 ) -> Result<(Network, network::Inbox), Failure> {
     let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
@@ -608,7 +607,7 @@ async fn listen(
             keypair: keypair.clone(),
             listen,
             admission: Arc::new(authorizer.clone()),
-            records: served.clone(),
+            blobs: blobs.clone(),
             verifier: verifier.clone(),
             relays: config.relay,
         };

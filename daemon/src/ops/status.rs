@@ -41,7 +41,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     engine.check_responsive()?;
     let gauges = engine.gauges();
     let stats = NodeStats::query(&engine).await?;
-    let exposure = gauges.exposure;
+    let exposure = engine.exposure();
     let nat = engine.query(|node, reporter, now| Report::new(exposure, node, reporter, now)).await?;
     let mut problems = health(state).await.problems;
     problems.extend(stats.unresponsive);

@@ -76,8 +76,7 @@ impl Meeting {
         let mut has_warned = false;
         while let Some(missing) = self.missing().await {
             let now = clock::now();
-            let before =
-                std::mem::replace(&mut listening, self.engine.gauges().exposure.listening().to_vec());
+            let before = std::mem::replace(&mut listening, self.engine.exposure().listening().to_vec());
             has_warned &= !missing.is_empty() && before == listening;
             // After a move all searches begin anew.
             searches.retain(|peer, _| missing.contains_key(peer) && before == listening);
@@ -135,7 +134,7 @@ impl Meeting {
             );
         }
         let public = dht.info().await.public_address();
-        let exposure = self.engine.gauges().exposure;
+        let exposure = self.engine.exposure();
         let guess = public.zip(exposure.quic_port(true));
         let guess =
             guess.map(|(public, port)| Address::new(Transport::Quic, SocketAddr::from((*public.ip(), port))));

@@ -5,12 +5,12 @@
 //! table stays empty, so it lists no closer peers: members are nobody's business outside, and where other members'
 //! doors are is not announced yet.
 
-use super::Records;
+use super::Shelf;
 use super::attended::Attended;
 use super::refusals::{Reason, Refusals};
 use super::store::Store;
 use super::threshold::Threshold;
-use crate::events::LogEvent;
+use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, OpenDoor};
@@ -67,11 +67,11 @@ impl Door {
     pub(crate) async fn open(
         keypair: &Keypair,
         listen: &[Address],
-        records: Records,
+        blobs: Arc<dyn Shelf>,
+        events: EventSink,
     ) -> Result<Self, Failure> {
-        let tell = records.tell.clone();
-        let refusals = Refusals::new(tell.clone());
-        let mut swarm = swarm(keypair, Store::for_external_clients(records.shelf, refusals.clone()))
+        let refusals = Refusals::new(events.clone());
+        let mut swarm = swarm(keypair, Store::for_external_clients(blobs, refusals.clone()))
             .map_err(|why| Failure::new(Kind::Internal, "the open door cannot be set up").because(why))?;
         let me = *swarm.local_peer_id();
         let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
@@ -85,7 +85,7 @@ impl Door {
         let task = Mutex::new(Some(tokio::spawn(task.run(stopped))));
         let door = Door { me, refusals, shared, stop, task };
         let addresses = door.status().addresses.join(" ");
-        tell.tell(
+        events.emit(
             LogEvent::new(Level::Info, "door.opened")
                 .with("peer", me.to_base58())
                 .with("addresses", addresses),

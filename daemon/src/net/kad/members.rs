@@ -1,6 +1,6 @@
 //! Kademlia among members: the routing table, and lookups of blobs.
 
-use super::Records;
+use super::Shelf;
 use super::attended::Attended;
 use super::store::Store;
 use crate::net::transport::to_peer;
@@ -10,11 +10,12 @@ use chinwag_dht::{BlobHash, RecordKey as DhtKey};
 use libp2p::kad::{Event, GetRecordOk, QueryId, QueryResult, RecordKey};
 use libp2p::{Multiaddr, PeerId};
 use std::collections::HashMap;
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Kademlia for the members' swarm. Its routing table is empty until [`Attended::meet`].
-pub(crate) fn members(me: PeerId, records: &Records) -> Attended {
-    Attended::new(me, Store::for_members(records.shelf.clone()))
+pub(crate) fn members(me: PeerId, blobs: Arc<dyn Shelf>) -> Attended {
+    Attended::new(me, Store::for_members(blobs))
 }
 
 impl Attended {

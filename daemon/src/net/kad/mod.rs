@@ -31,14 +31,12 @@ mod threshold;
 pub(crate) use attended::Attended;
 pub(crate) use door::Door;
 pub(crate) use members::{Walks, members};
-pub(crate) use refusals::Teller;
 pub(crate) use shelf::Shelf;
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;
 use libp2p::kad;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// What both swarms speak. Not IPFS's name: its records and ours would refuse each other.
@@ -50,15 +48,6 @@ const WALK_MS_MAX: u64 = 5_000;
 /// Owners of a record, which are also the peers that a walk looks for.
 const REPLICATION: NonZeroUsize =
     NonZeroUsize::new(chinwag_dht::OWNERS_DEFAULT).expect("a record has owners");
-
-/// What a swarm's Kademlia needs to know of this daemon.
-#[derive(Clone)]
-pub(crate) struct Records {
-    /// The records that this daemon holds.
-    pub(crate) shelf: Arc<dyn Shelf>,
-    /// Who tells people of what was refused.
-    pub(crate) tell: Teller,
-}
 
 /// The settings that both swarms share. Nothing in them runs by itself: the overlay hands records over, so Kademlia's own
 /// republishing is off, and so is its periodic bootstrap.

@@ -1,10 +1,10 @@
 //! Programs at the open door, in libp2p's own Rust, and members that walk.
 
+use super::PROTOCOL;
 use super::door::Door;
-use super::refusals::Teller;
 use super::shelf::Shelf;
-use super::{PROTOCOL, Records};
-use crate::events::LogEvent;
+use crate::events::EventSink;
+use chinwag_api::event::Level;
 use chinwag_base::Keypair;
 use chinwag_base::limits::{DOOR_CONNECTIONS_PER_IP_MAX, RECORD_BYTES_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
@@ -58,16 +58,12 @@ fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
 }
 
-type Rows = Arc<Mutex<Vec<LogEvent>>>;
-
-async fn open(shelf: Arc<MemoryShelf>) -> (Door, Rows) {
-    let rows = Rows::default();
-    let told = rows.clone();
-    let tell = Teller::new(move |row| told.lock().unwrap().push(row));
+async fn open(shelf: Arc<MemoryShelf>) -> (Door, EventSink) {
+    let events = EventSink::in_memory();
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
-    let door = Door::open(&key(1), &listen, Records { shelf, tell }).await;
-    (door.unwrap_or_else(|failure| panic!("{failure}")), rows)
+    let door = Door::open(&key(1), &listen, shelf, events.clone()).await;
+    (door.unwrap_or_else(|failure| panic!("{failure}")), events)
 }
 
 /// A foreign program: libp2p over TCP with Kademlia as a client.
@@ -180,14 +176,14 @@ async fn a_client_gets_blobs_of_every_size() {
 
 #[tokio::test]
 async fn a_put_is_refused_and_the_connection_stays_usable() {
-    let (door, rows) = open(MemoryShelf::holding(&[b"stored"])).await;
+    let (door, events) = open(MemoryShelf::holding(&[b"stored"])).await;
     let mut ada = Program::at(&door).await;
     for (key, value) in [(name(b"new"), &b"new"[..]), (name(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
     {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
     }
     assert_eq!(door.status().refused, [("read_only".to_owned(), 3)].into());
-    assert!(format!("{:?}", rows.lock().unwrap()).contains("read-only"));
+    assert!(format!("{:?}", events.kept(Level::Warn)).contains("read-only"));
     // libp2p-kad acknowledges its own records without asking the store.
     let publisher = door.status().peer.parse().ok();
     assert!(!ada.put(Record { publisher, ..Record::new(name(b"new"), b"new".to_vec()) }).await);

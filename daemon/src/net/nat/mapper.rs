@@ -5,9 +5,7 @@
 
 use super::exposure::{Exposure, Mapping};
 use super::gateway::{self, MappedPort};
-use crate::engine::gauges::Gauges;
-use crate::events::LogEvent;
-use crate::net::kad::Teller;
+use crate::events::{EventSink, LogEvent};
 use crate::net::transport::source_for;
 use chinwag_api::event::Level;
 use chinwag_base::{Address, Moment};
@@ -39,12 +37,12 @@ pub(crate) struct Mapper {
 }
 
 impl Mapper {
-    /// Starts the task, which puts its results into the gauges' [`Exposure`].
-    pub(crate) fn start(gauges: Arc<Mutex<Gauges>>, log: Teller) -> Self {
+    /// Starts the task, which stores its results in `exposure`.
+    pub(crate) fn start(exposure: Arc<Mutex<Exposure>>, events: EventSink) -> Self {
         let (wanted, is_wanted) = watch::channel(false);
         let (stop, stopped) = oneshot::channel();
         let moved = Arc::new(Notify::new());
-        let mut task = Task { gauges, log, is_wanted, moved: moved.clone(), ports: Vec::new() };
+        let mut task = Task { exposure, events, is_wanted, moved: moved.clone(), ports: Vec::new() };
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = task.run() => {}
@@ -91,8 +89,8 @@ fn lacks_direct(membership: &Membership, exposure: &Exposure) -> bool {
 }
 
 struct Task {
-    gauges: Arc<Mutex<Gauges>>,
-    log: Teller,
+    exposure: Arc<Mutex<Exposure>>,
+    events: EventSink,
     is_wanted: watch::Receiver<bool>,
     moved: Arc<Notify>,
     ports: Vec<MappedPort>,
@@ -107,23 +105,23 @@ impl Task {
             if let Some(why) = refusal {
                 // The request is repeated as long as a member is missing.
                 let level = if is_new { Level::Info } else { Level::Debug };
-                self.log.tell(LogEvent::new(level, "port.refused").with("why", why));
-                lock(&self.gauges).exposure.map(Mapping::Refused);
+                self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
+                lock(&self.exposure).map(Mapping::Refused);
                 let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
             }
             while let Some(first) = self.ports.first() {
                 let mapped = self.ports.iter().map(MappedPort::external).collect();
-                lock(&self.gauges).exposure.map(Mapping::Granted(first.protocol(), mapped));
+                lock(&self.exposure).map(Mapping::Granted(first.protocol(), mapped));
                 let interval = (first.lifetime() / 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
                 let _elapsed = timeout(interval, self.moved.notified()).await;
                 self.renew().await;
             }
-            lock(&self.gauges).exposure.map(Mapping::Unasked);
+            lock(&self.exposure).map(Mapping::Unasked);
         }
     }
 
     fn listening(&self) -> Vec<Address> {
-        lock(&self.gauges).exposure.listening().to_vec()
+        lock(&self.exposure).listening().to_vec()
     }
 
     /// Maps the listening ports on the router's network. Fails if none is mapped.
@@ -135,9 +133,9 @@ impl Task {
         for result in join_all(internal.map(|own| MappedPort::request(router, own))).await {
             match result {
                 Ok(port) => {
-                    let row = LogEvent::new(Level::Info, "port.mapped")
+                    let event = LogEvent::new(Level::Info, "port.mapped")
                         .with("address", port.external().to_string());
-                    self.log.tell(row.with("by", port.protocol()));
+                    self.events.emit(event.with("by", port.protocol()));
                     self.ports.push(port);
                 }
                 Err(error) => why = error,

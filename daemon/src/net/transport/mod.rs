@@ -50,7 +50,7 @@ pub(crate) use door::{bare_within, libp2p_keypair};
 pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
-use crate::net::kad::Records;
+use crate::net::kad::Shelf;
 use admission::{Admission, RefusalReason};
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId};
@@ -111,8 +111,8 @@ pub struct NetworkConfig {
     pub listen: Vec<Address>,
     /// Decides which peers may connect.
     pub admission: Arc<dyn Admission>,
-    /// The records that Kademlia serves to members.
-    pub(crate) records: Records,
+    /// The blobs that Kademlia serves to members.
+    pub(crate) blobs: Arc<dyn Shelf>,
     /// The node's. The connections' tasks check signatures ahead of it.
     pub verifier: Verifier,
     /// Whether this node relays for other members.

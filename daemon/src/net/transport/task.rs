@@ -72,7 +72,7 @@ impl Task {
         let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
             .with_agent_version(AGENT.to_owned())
             .with_cache_size(0);
-        let kad = kad::members(keypair.public().to_peer_id(), &config.records);
+        let kad = kad::members(keypair.public().to_peer_id(), config.blobs.clone());
         let behaviour = Behaviour { lanes, identify: identify::Behaviour::new(identify), kad };
         let door = Door::new(bare_with(&config.keypair, circuits)?, shared).boxed();
         let dials =

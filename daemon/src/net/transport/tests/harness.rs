@@ -1,7 +1,6 @@
 //! Nodes, an invite book, and a peer that speaks the protocol by hand so that it can break it.
 
 use crate::net::kad::tests::MemoryShelf;
-use crate::net::kad::{Records, Teller};
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::net::transport::door::bare;
@@ -135,12 +134,11 @@ pub(super) struct Node {
 }
 
 pub(super) fn config(seed: u8, book: Arc<Book>, listen: &[&str]) -> NetworkConfig {
-    let records = Records { shelf: Arc::new(MemoryShelf::default()), tell: Teller::new(|_| {}) };
     NetworkConfig {
         keypair: key(seed),
         listen: listen.iter().map(|text| text.parse().unwrap()).collect(),
         admission: book,
-        records,
+        blobs: Arc::new(MemoryShelf::default()),
         relays: true,
         verifier: Verifier::default(),
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 async fn node(seed: u8, shelf: Arc<dyn Shelf>) -> Node {
     let book = Book::of(grant_for(key(seed).id()));
     let mut config = config(seed, book.clone(), &[TCP]);
-    config.records.shelf = shelf;
+    config.blobs = shelf;
     let (network, mut inbox) = start(config).await.unwrap();
     let Some(Happening::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
     Node { id: key(seed).id(), network, inbox, addresses, book }
