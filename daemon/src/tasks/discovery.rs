@@ -25,7 +25,7 @@
 use crate::engine::Engine;
 use crate::engine::State;
 use crate::events::LogEvent;
-use crate::net::mdns::hits::{Hits, Standing};
+use crate::net::mdns::dial_backoff::{Hits, Standing};
 use crate::net::mdns::link::Link;
 use crate::net::mdns::packet::{Announcement, Message, Service};
 use crate::net::mdns::{Lan, LanLink};

@@ -1,12 +1,12 @@
 //! The meeting place: members that have all moved exchange their addresses through the BitTorrent DHT. Off without `--meet`.
 //!
-//! For each member that is missing, this node leaves a [`note`](crate::net::nat::note) and looks for that member's note, at growing intervals. No
+//! For each member that is missing, this node leaves a [`note`](crate::net::nat::rendezvous) and looks for that member's note, at growing intervals. No
 //! member can forward a knock then, so both dial when Unix time is a multiple of [`DIAL_EVERY_MS`].
 
 use crate::config::Meet;
 use crate::engine::{Command, Engine, State};
 use crate::events::{EventSink, LogEvent};
-use crate::net::nat::note::{DAY_MS, Keys};
+use crate::net::nat::rendezvous::{DAY_MS, Keys};
 use chinwag_api::event::Level;
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Moment, NodeId};

@@ -1,4 +1,4 @@
-//! The meeting place, in a BitTorrent DHT of the test's own. `daemon/src/net/nat/note.rs` tests that only its reader opens a note.
+//! The meeting place, in a BitTorrent DHT of the test's own. `daemon/src/net/nat/rendezvous.rs` tests that only its reader opens a note.
 
 use super::testbed::Internet;
 use super::testbed::Site::{Easy, Server};

@@ -1,7 +1,7 @@
 //! Kademlia among members: the routing table, and lookups of blobs.
 
 use super::Shelf;
-use super::attended::Attended;
+use super::no_dial::Attended;
 use super::store::Store;
 use crate::net::transport::to_peer;
 use chinwag_base::NodeId;

@@ -17,21 +17,21 @@
 //!   verify them by their hash.
 //! - **Puts and provider records are refused.** Writes go through the API, which replicates them.
 
-mod attended;
-pub(crate) mod door;
+pub(crate) mod blob_store;
+mod connection_limits;
+pub(crate) mod gateway;
 pub(crate) mod members;
-mod meter;
+mod no_dial;
+mod rate_limit;
 mod refusals;
-pub(crate) mod shelf;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
-mod threshold;
 
-pub(crate) use attended::Attended;
-pub(crate) use door::Door;
+pub(crate) use blob_store::Shelf;
+pub(crate) use gateway::Door;
 pub(crate) use members::{Walks, members};
-pub(crate) use shelf::Shelf;
+pub(crate) use no_dial::Attended;
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;

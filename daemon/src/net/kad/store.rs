@@ -1,8 +1,8 @@
 //! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs, and refuses puts and provider records.
 
-use super::meter::Meter;
+use super::blob_store::Shelf;
+use super::rate_limit::Meter;
 use super::refusals::{Reason, Refusals};
-use super::shelf::Shelf;
 use chinwag_dht::{BlobHash, Content, RecordKey as DhtKey};
 use chinwag_os::lock;
 use libp2p::PeerId;

@@ -1,8 +1,8 @@
 //! Programs at the open door, in libp2p's own Rust, and members that walk.
 
 use super::PROTOCOL;
-use super::door::Door;
-use super::shelf::Shelf;
+use super::blob_store::Shelf;
+use super::gateway::Door;
 use crate::events::EventSink;
 use chinwag_api::event::Level;
 use chinwag_base::Keypair;

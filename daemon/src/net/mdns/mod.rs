@@ -1,6 +1,6 @@
 //! Multicast DNS: packets, sockets, and the choice of announcements to dial.
 
-pub(crate) mod hits;
+pub(crate) mod dial_backoff;
 mod lan;
 pub(crate) mod link;
 pub(crate) mod packet;

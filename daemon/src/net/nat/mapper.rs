@@ -3,8 +3,8 @@
 //! It asks only once a member in another network has had no direct connection for a few seconds, so never in an overlay on one LAN.
 //! The mapping then stays until the daemon ends or the machine moves.
 
-use super::exposure::{Exposure, Mapping};
-use super::gateway::{self, MappedPort};
+use super::external_addresses::{Exposure, Mapping};
+use super::mapped_port::{self, MappedPort};
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::source_for;
 use chinwag_api::event::Level;
@@ -126,7 +126,7 @@ impl Task {
 
     /// Maps the listening ports on the router's network. Fails if none is mapped.
     async fn request(&mut self) -> Result<(), String> {
-        let router = gateway::default().ok_or("this machine has no default route to a router")?;
+        let router = mapped_port::default().ok_or("this machine has no default route to a router")?;
         let source = source_for(router.into());
         let internal = self.listening().into_iter().filter(|own| Some(own.socket.ip()) == source);
         let mut why = "the daemon doesn't listen on the router's network".to_owned();

@@ -7,12 +7,12 @@
 //!
 //! Knocks and the choice of relays are in `chinwag_membership`, circuits in `network::relay`.
 
-mod exposure;
-mod gateway;
+mod external_addresses;
+mod mapped_port;
 mod mapper;
-pub(crate) mod note;
+pub(crate) mod rendezvous;
 mod report;
 
-pub(crate) use exposure::Exposure;
+pub(crate) use external_addresses::Exposure;
 pub(crate) use mapper::Mapper;
 pub(crate) use report::Report;

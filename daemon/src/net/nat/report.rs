@@ -1,6 +1,6 @@
 //! How this machine is reached, in words: a line for `status`, and findings for `doctor`.
 
-use super::exposure::{Exposure, Mapping};
+use super::external_addresses::{Exposure, Mapping};
 use crate::config::PORT;
 use crate::events::Reporter;
 use chinwag_api::{Finding, ReachKind, Reachability};

@@ -1,7 +1,7 @@
 //! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues of outgoing frames
 //! and a few flags. With it the driver hands frames to the connection's task directly, without the swarm.
 
-use super::leg::{Leg, LegKind};
+use super::relay_stream::{Leg, LegKind};
 use super::{DisconnectReason, SendError};
 use chinwag_base::{Lane, NodeId};
 use chinwag_node::lanes::{BulkFull, LaneQueues};

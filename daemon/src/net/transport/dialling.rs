@@ -6,7 +6,7 @@
 //! cut off, QUIC at the same IP address is not waited for: the process is gone, or has no room.
 
 use super::address::{from_multiaddr, to_node, without_peer};
-use super::door::DoorError;
+use super::auth::DoorError;
 use super::{DIAL_STAGGER_MS, DialFailure};
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network, Transport};

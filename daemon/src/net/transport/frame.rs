@@ -2,7 +2,7 @@
 //! on this lane. On a retired connection a second one confirms that all frames of the other end have arrived.
 
 use super::DisconnectReason;
-use super::door::innermost_io;
+use super::base::innermost_io;
 use chinwag_base::Lane;
 use futures::{AsyncRead, AsyncWrite, TryStreamExt, stream};
 use std::io;

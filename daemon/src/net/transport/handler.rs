@@ -3,8 +3,8 @@
 use super::connection::{Connection, Leaving, Peer};
 use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::FrameSender;
-use super::leg::{Leg, LegKind};
 use super::relay::Relay;
+use super::relay_stream::{Leg, LegKind};
 use super::{DRAIN_MS_MAX, DisconnectReason, LANES_MS_MAX, LEAVE_MS_MAX, Path, RETIRE_MS};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};

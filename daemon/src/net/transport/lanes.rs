@@ -5,9 +5,9 @@
 //! again.
 
 use super::address::{from_multiaddr, relay_of, through, to_multiaddr, to_node, to_peer};
+use super::auth::Shared;
 use super::connection::Connection;
 use super::dialling::{failure_of, in_order};
-use super::door::Shared;
 use super::handler::{FromHandler, Handler};
 use super::inbox::{FrameSender, Told};
 use super::links::{Link, Links};

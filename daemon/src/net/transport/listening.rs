@@ -2,7 +2,7 @@
 
 use super::LISTEN_MS_MAX;
 use super::address::{from_multiaddr, to_multiaddr};
-use super::door::innermost_io;
+use super::base::innermost_io;
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use futures::StreamExt;

@@ -19,47 +19,49 @@
 
 mod address;
 pub mod admission;
+mod admission_queue;
+mod auth;
+mod base;
 mod clocks;
+mod close_timeout;
 mod connection;
 mod dialling;
-mod door;
+mod event;
 pub(crate) mod exchange;
 pub(crate) mod frame;
 mod handler;
-mod hasty;
 mod host;
 mod inbox;
 mod lanes;
-mod leg;
 mod links;
 mod listening;
-mod queue;
 mod redeem;
 mod relay;
+mod relay_stream;
 mod segments;
 mod task;
 #[cfg(test)]
 mod tests;
 
 pub use clocks::{Clocks, Difference};
+pub use event::{DialFailure, DisconnectReason, Happening, Path};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub(crate) use address::{from_multiaddr, source_for, to_node, to_peer};
-pub(crate) use door::{bare_within, libp2p_keypair};
+pub(crate) use base::{bare_within, libp2p_keypair};
 pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
 use crate::net::kad::Shelf;
-use admission::{Admission, RefusalReason};
+use admission::Admission;
+use auth::Shared;
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
-use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId};
+use chinwag_base::{Address, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
-use chinwag_membership::Route;
 use chinwag_os::Progress;
 use chinwag_os::lock;
 use connection::Peer;
-use door::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use task::{Command, Task};
@@ -147,149 +149,6 @@ pub enum SendError {
     /// The peer's queue of bulk frames is full.
     #[error("too many bulk frames wait for this peer")]
     BulkFull,
-}
-
-/// Why a connection ended.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DisconnectReason {
-    /// It ended without a goodbye: the peer's process died, or the network cut the connection.
-    #[error("reset")]
-    Reset,
-    /// The peer sent a goodbye.
-    #[error("closed by peer")]
-    ClosedByPeer,
-    /// We closed it, see [`Network::close`].
-    #[error("closed by us")]
-    ClosedByUs,
-    /// No data arrived for too long.
-    #[error("timed out")]
-    TimedOut,
-    /// The peer's process restarted or moved, and has connected again; or another connection had replaced this one, and was lost first.
-    #[error("superseded")]
-    Superseded,
-    /// This machine has lost the connection's address.
-    #[error("this machine has lost its address")]
-    Moved,
-    /// The connection to its relay has ended.
-    #[error("the relay is lost")]
-    RelayLost,
-    /// The peer violated the lanes' protocol, as described.
-    #[error("misbehaved: {0}")]
-    Misbehaved(&'static str),
-}
-
-/// Why a dial failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DialFailure {
-    /// The remote system refused: no program listens on the port.
-    #[error("no daemon listens there")]
-    Refused,
-    /// The connection was reset during the handshake: the process is ending, or its admission queue is full.
-    #[error("it closed the connection; it may be busy")]
-    Reset,
-    /// No answer in time.
-    #[error("no answer in time")]
-    TimedOut,
-    /// The peer answered, and one side did not admit the other.
-    #[error("{0}")]
-    Denied(RefusalReason),
-    /// The peer answered with the proof that this node, or an admin behind its grant, is evicted.
-    #[error("the node was evicted from the overlay")]
-    Evicted(Box<Eviction>),
-    /// Another node answered at these addresses.
-    #[error("another node answered: {0}")]
-    WrongPeer(NodeId),
-    /// There is no address to try, or all of them are our own.
-    #[error("there is no address to try")]
-    NoAddress,
-    /// Any other error's text.
-    #[error("{0}")]
-    Other(String),
-}
-
-/// How a peer is connected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Path {
-    /// Directly, or through which relay.
-    pub route: Route,
-    /// The peer's address on a direct connection: the one dialled, or the source of its connection.
-    pub address: Option<Address>,
-    /// Whether we dialled.
-    pub dialled: bool,
-}
-
-impl Path {
-    /// Whether it has no relay.
-    pub fn is_direct(&self) -> bool {
-        !matches!(self.route, Route::Relay(_))
-    }
-}
-
-/// An event or a frame from the network.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Happening {
-    /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
-    /// interfaces.
-    Listening(Vec<Address>),
-    /// A listener has failed, for this reason.
-    ListenerFailed(String),
-    /// The lanes to a peer are open. Sent once until [`Happening::Disconnected`].
-    Connected {
-        /// The peer.
-        peer: NodeId,
-        /// How it is connected.
-        path: Path,
-        /// The grant that the peer has shown.
-        grant: Box<Grant>,
-    },
-    /// Another connection to a peer has taken over.
-    Rerouted {
-        /// The peer.
-        peer: NodeId,
-        /// The new path.
-        path: Path,
-    },
-    /// A peer across the internet has reported the address from which our packets reach it.
-    Seen {
-        /// The peer.
-        by: NodeId,
-        /// Our address, as it claims.
-        at: Address,
-    },
-    /// A network interface has gained or lost an address. Running dials get no result.
-    Moved,
-    /// The last connection to a peer is gone, and all its frames have been delivered.
-    Disconnected {
-        /// The peer.
-        peer: NodeId,
-        /// Why.
-        reason: DisconnectReason,
-    },
-    /// A dial failed on all addresses, and there is no other connection to the peer.
-    DialFailed {
-        /// The peer.
-        peer: NodeId,
-        /// The most informative failure.
-        why: DialFailure,
-    },
-    /// A frame arrived.
-    Frame {
-        /// The sender.
-        peer: NodeId,
-        /// The lane.
-        lane: Lane,
-        /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
-        bytes: Vec<u8>,
-    },
-    /// We refused an incoming connection. Dropped if the inbox is full.
-    Refused {
-        /// The source of the connection.
-        address: Option<Address>,
-        /// The peer, if it has proved its key.
-        peer: Option<NodeId>,
-        /// Why.
-        why: RefusalReason,
-    },
 }
 
 /// The connected peers, shared with the handle.

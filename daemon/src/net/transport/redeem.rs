@@ -4,8 +4,9 @@
 
 use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
+use super::auth::connect;
+use super::base::bare;
 use super::dialling::{in_order, most_telling};
-use super::door::{bare, connect};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;

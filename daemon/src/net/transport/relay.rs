@@ -14,7 +14,7 @@
 
 use super::Routes;
 use super::address::{peer_of, relay_of, through, to_node};
-use super::leg::{Leg, LegKind};
+use super::relay_stream::{Leg, LegKind};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
 use chinwag_os::lock;

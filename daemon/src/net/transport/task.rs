@@ -1,7 +1,8 @@
 //! The task that owns the swarm.
 
 use super::address::{from_multiaddr, through, to_multiaddr, to_node};
-use super::door::{Door, Shared, bare_with, libp2p_keypair};
+use super::auth::{Door, Shared};
+use super::base::{bare_with, libp2p_keypair};
 use super::host::Host;
 use super::inbox::{EventSender, FrameSender};
 use super::lanes::Lanes;

@@ -3,7 +3,7 @@
 use crate::net::kad::tests::MemoryShelf;
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
-use crate::net::transport::door::bare;
+use crate::net::transport::base::bare;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::handler::Substream;
 use crate::net::transport::{Happening, Inbox, Network, NetworkConfig, start};

@@ -4,6 +4,6 @@ mod admission;
 mod connections;
 mod frames;
 mod harness;
+mod lookups;
 mod relays;
-mod strangers;
-mod walks;
+mod unauthenticated;

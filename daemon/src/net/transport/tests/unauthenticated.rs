@@ -3,7 +3,7 @@
 use super::harness::*;
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Proof, RefusalReason};
-use crate::net::transport::door::libp2p_keypair;
+use crate::net::transport::base::libp2p_keypair;
 use crate::net::transport::exchange::tests::bytes_of;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::{DialFailure, Happening};

@@ -6,10 +6,10 @@
 //! doors are is not announced yet.
 
 use super::Shelf;
-use super::attended::Attended;
+use super::connection_limits::Threshold;
+use super::no_dial::Attended;
 use super::refusals::{Reason, Refusals};
 use super::store::Store;
-use super::threshold::Threshold;
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
 use chinwag_api::event::Level;

@@ -3,159 +3,38 @@
 //! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above don't have to
 //! search nested transport errors.
 
+use super::CONNECTIONS_INBOUND_MAX;
 use super::address::{from_multiaddr, peer_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
+use super::admission_queue::Queue;
+use super::base::{Muxed, innermost_io};
 use super::clocks::Clocks;
+use super::close_timeout::Hasty;
 use super::dialling::{Plans, Turn};
 use super::exchange::{self, Introduced, Outcome};
-use super::hasty::Hasty;
 use super::inbox::{EventSender, Told};
-use super::queue::Queue;
-use super::relay::Circuits;
-use super::segments::SmallSegments;
-use super::{CONNECTIONS_INBOUND_MAX, QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
-use super::{
-    DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS,
-};
+use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening};
+use chinwag_base::NodeId;
 use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{
-    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX,
-    CONNECTIONS_MAX, MEMBERS_MAX,
+    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX, MEMBERS_MAX,
 };
-use chinwag_base::{Keypair, NodeId};
 use chinwag_os::{clock, lock};
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::{Boxed, DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
-use libp2p::core::upgrade::Version;
-use libp2p::{Multiaddr, PeerId, Transport, identity, noise, quic, tcp, yamux};
+use libp2p::{Multiaddr, PeerId, Transport};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::error::Error;
+use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use std::{fmt, io};
 use tokio::sync::mpsc::WeakSender;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
-
-type Muxed = (PeerId, StreamMuxerBox);
-
-/// libp2p's form of a node's key.
-pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, NetworkError> {
-    identity::Keypair::ed25519_from_bytes(keypair.secret())
-        .map_err(|error| NetworkError::Transport(error.to_string()))
-}
-
-/// TCP and QUIC with encryption and multiplexing, but without admission.
-pub(super) fn bare(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
-    // Yamux counts the substreams of both ends together, QUIC those of each.
-    tcp_and_quic(keypair, STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX, STREAMS_MAX + CIRCUITS_PER_QUIC_MAX)
-}
-
-/// [`bare`] with another limit on substreams.
-pub(crate) fn bare_within(keypair: &Keypair, streams_max: usize) -> Result<Boxed<Muxed>, NetworkError> {
-    tcp_and_quic(keypair, streams_max, streams_max)
-}
-
-/// [`bare`] and circuits.
-pub(super) fn bare_with(keypair: &Keypair, circuits: Circuits) -> Result<Boxed<Muxed>, NetworkError> {
-    let circuits = secure(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
-    Ok(circuits
-        .map_err(Visible)
-        .or_transport(bare(keypair)?.map_err(Visible))
-        .map(|either, _| either.into_inner())
-        .boxed())
-}
-
-/// Noise and Yamux on a transport of byte streams.
-fn secure<T>(
-    streams: T,
-    keypair: &identity::Keypair,
-    streams_max: usize,
-) -> Result<Boxed<Muxed>, NetworkError>
-where
-    T: Transport<Error = io::Error, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
-    T::Output: AsyncRead + AsyncWrite + Send + Unpin,
-{
-    let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
-    let mut yamux = yamux::Config::default();
-    yamux.set_max_num_streams(streams_max);
-    Ok(streams.map_err(Visible).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
-}
-
-fn tcp_and_quic(
-    keypair: &Keypair,
-    tcp_streams_max: usize,
-    quic_streams_max: usize,
-) -> Result<Boxed<Muxed>, NetworkError> {
-    let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegments::new(tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)));
-    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(Visible);
-    let mut config = quic::Config::new(&keypair);
-    config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
-    config.max_idle_timeout = QUIC_IDLE_MS_MAX;
-    config.keep_alive_interval = Duration::from_millis(QUIC_KEEP_ALIVE_MS);
-    config.max_concurrent_stream_limit = quic_streams_max as u32;
-    config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
-    config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
-    let quic = quic::tokio::Transport::new(config)
-        .map_err(|error| Visible(quic_io(error)))
-        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
-    Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
-}
-
-fn quic_io(error: quic::Error) -> io::Error {
-    match error {
-        quic::Error::Io(error) => error,
-        quic::Error::HandshakeTimedOut => io::ErrorKind::TimedOut.into(),
-        // libp2p hides the variants of the connection's error, so this compares quinn's text.
-        quic::Error::Connection(error) if error.to_string() == "timed out" => io::ErrorKind::TimedOut.into(),
-        other => io::Error::other(other),
-    }
-}
-
-/// An I/O error that is its own source. libp2p's `Either` only exposes the source of the error that it holds.
-#[derive(Debug)]
-struct Visible(io::Error);
-
-impl fmt::Display for Visible {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl Error for Visible {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        Some(&self.0)
-    }
-}
-
-/// The innermost I/O error with a specific kind.
-pub(crate) fn innermost_io<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
-    let mut found = None;
-    let mut next = Some(error);
-    while let Some(error) = next {
-        next = error.source();
-        // A transparent error: it only exposes the source of the I/O error that it holds.
-        if let Some(noise::Error::Io(io)) = error.downcast_ref() {
-            return Some(innermost_io(io).unwrap_or(io));
-        }
-        if let Some(io) = error.downcast_ref::<io::Error>() {
-            match io.get_ref() {
-                Some(inner) => found = innermost_io(inner).or(found),
-                None => return Some(io),
-            }
-            if io.kind() != io::ErrorKind::Other {
-                found = found.or(Some(io));
-            }
-        }
-    }
-    found
-}
 
 /// Why a connection or a listener failed.
 #[derive(Debug, thiserror::Error)]
