@@ -24,18 +24,18 @@ const NO_DIALS: &str = "the open door dials nobody";
 
 /// All connections, each with its IP address, and with its peer once it is encrypted.
 #[derive(Default)]
-pub(super) struct Threshold(HashMap<ConnectionId, (Option<IpAddr>, Option<PeerId>)>);
+pub(super) struct ConnectionLimits(HashMap<ConnectionId, (Option<IpAddr>, Option<PeerId>)>);
 
-impl Threshold {
+impl ConnectionLimits {
     fn count(&self, is_counted: impl Fn(&(Option<IpAddr>, Option<PeerId>)) -> bool) -> usize {
         self.0.values().filter(|connection| is_counted(connection)).count()
     }
 
-    pub(super) fn inside(&self) -> usize {
+    pub(super) fn established(&self) -> usize {
         self.count(|(_, peer)| peer.is_some())
     }
 
-    fn knock(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), Reason> {
+    fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), Reason> {
         if self.0.len() >= DOOR_CONNECTIONS_MAX {
             Err(Reason::Connections)
         } else if self.count(|(_, peer)| peer.is_none()) >= DOOR_PENDING_MAX {
@@ -48,7 +48,7 @@ impl Threshold {
         }
     }
 
-    fn enter(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), Reason> {
+    fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), Reason> {
         let (ip, _) = self.0.remove(&id).unwrap_or_default();
         if self.count(|(_, known)| *known == Some(peer)) >= DOOR_CONNECTIONS_PER_PEER_MAX {
             return Err(Reason::PeerConnections);
@@ -58,7 +58,7 @@ impl Threshold {
     }
 }
 
-impl NetworkBehaviour for Threshold {
+impl NetworkBehaviour for ConnectionLimits {
     type ConnectionHandler = dummy::ConnectionHandler;
     type ToSwarm = Infallible;
 
@@ -69,7 +69,7 @@ impl NetworkBehaviour for Threshold {
         from: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
         let ip = from_multiaddr(from).map(|address| address.socket.ip());
-        self.knock(id, ip).map_err(ConnectionDenied::new)
+        self.add_pending(id, ip).map_err(ConnectionDenied::new)
     }
 
     fn handle_established_inbound_connection(
@@ -79,7 +79,7 @@ impl NetworkBehaviour for Threshold {
         _local: &Multiaddr,
         _from: &Multiaddr,
     ) -> Result<dummy::ConnectionHandler, ConnectionDenied> {
-        self.enter(id, peer).map(|()| dummy::ConnectionHandler).map_err(ConnectionDenied::new)
+        self.establish(id, peer).map(|()| dummy::ConnectionHandler).map_err(ConnectionDenied::new)
     }
 
     fn handle_pending_outbound_connection(
@@ -133,35 +133,35 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_holds_and_opens_again() {
-        let mut threshold = Threshold::default();
+    fn each_limit_refuses_until_a_connection_closes() {
+        let mut limits = ConnectionLimits::default();
         for n in 0..DOOR_PENDING_MAX {
-            assert_eq!(threshold.knock(id(n), ip(n as u8)), Ok(()));
+            assert_eq!(limits.add_pending(id(n), ip(n as u8)), Ok(()));
         }
-        assert_eq!(threshold.knock(id(99), ip(99)), Err(Reason::Pending));
-        threshold.0.remove(&id(0));
+        assert_eq!(limits.add_pending(id(99), ip(99)), Err(Reason::Pending));
+        limits.0.remove(&id(0));
         let (one, at) = (PeerId::random(), id(100));
-        assert_eq!(threshold.knock(at, ip(100)), Ok(()));
-        assert_eq!(threshold.enter(at, one), Ok(()));
-        threshold.0.retain(|id, _| *id == at);
+        assert_eq!(limits.add_pending(at, ip(100)), Ok(()));
+        assert_eq!(limits.establish(at, one), Ok(()));
+        limits.0.retain(|id, _| *id == at);
 
         // One peer, then one address, then all.
-        let mut enter =
-            |n: usize, ip, peer| threshold.knock(id(n), ip).and_then(|()| threshold.enter(id(n), peer));
+        let mut establish =
+            |n: usize, ip, peer| limits.add_pending(id(n), ip).and_then(|()| limits.establish(id(n), peer));
         for n in 1..DOOR_CONNECTIONS_PER_PEER_MAX {
-            assert_eq!(enter(200 + n, ip(1), one), Ok(()));
+            assert_eq!(establish(200 + n, ip(1), one), Ok(()));
         }
-        assert_eq!(enter(300, ip(2), one), Err(Reason::PeerConnections));
+        assert_eq!(establish(300, ip(2), one), Err(Reason::PeerConnections));
         for n in 0..DOOR_CONNECTIONS_PER_IP_MAX {
-            assert_eq!(enter(400 + n, ip(3), PeerId::random()), Ok(()));
+            assert_eq!(establish(400 + n, ip(3), PeerId::random()), Ok(()));
         }
-        assert_eq!(enter(500, ip(3), PeerId::random()), Err(Reason::IpConnections));
-        let inside = DOOR_CONNECTIONS_PER_PEER_MAX + DOOR_CONNECTIONS_PER_IP_MAX;
-        for n in inside..DOOR_CONNECTIONS_MAX {
-            assert_eq!(enter(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
+        assert_eq!(establish(500, ip(3), PeerId::random()), Err(Reason::IpConnections));
+        let established = DOOR_CONNECTIONS_PER_PEER_MAX + DOOR_CONNECTIONS_PER_IP_MAX;
+        for n in established..DOOR_CONNECTIONS_MAX {
+            assert_eq!(establish(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
         }
-        assert_eq!(enter(700, ip(200), PeerId::random()), Err(Reason::Connections));
-        threshold.0.remove(&at);
-        assert_eq!(threshold.knock(id(700), ip(200)), Ok(()));
+        assert_eq!(establish(700, ip(200), PeerId::random()), Err(Reason::Connections));
+        limits.0.remove(&at);
+        assert_eq!(limits.add_pending(id(700), ip(200)), Ok(()));
     }
 }

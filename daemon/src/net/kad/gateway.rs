@@ -6,12 +6,12 @@
 //! doors are is not announced yet.
 
 use super::Shelf;
-use super::connection_limits::Threshold;
-use super::no_dial::Attended;
+use super::connection_limits::ConnectionLimits;
+use super::no_dial::NoDialKad;
 use super::refusals::{Reason, Refusals};
-use super::store::Store;
+use super::store::ReadOnlyStore;
 use crate::events::{EventSink, LogEvent};
-use crate::net::transport::{AGENT, Listening, bare_within, libp2p_keypair};
+use crate::net::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, OpenDoor};
 use chinwag_base::limits::{DOOR_IDLE_MS_MAX, DOOR_STREAMS_MAX};
@@ -41,16 +41,16 @@ pub(crate) struct Door {
 /// What the task tells the status.
 struct Shared {
     listening: Mutex<Listening>,
-    inside: AtomicUsize,
+    established: AtomicUsize,
 }
 
 #[derive(NetworkBehaviour)]
 struct Behaviour {
     // First, so that nothing is made for a connection that is not let in.
-    threshold: Threshold,
+    limits: ConnectionLimits,
     identify: identify::Behaviour,
     ping: ping::Behaviour,
-    kad: Attended,
+    kad: NoDialKad,
 }
 
 struct Task {
@@ -71,7 +71,7 @@ impl Door {
         events: EventSink,
     ) -> Result<Self, Failure> {
         let refusals = Refusals::new(events.clone());
-        let mut swarm = swarm(keypair, Store::for_external_clients(blobs, refusals.clone()))
+        let mut swarm = swarm(keypair, ReadOnlyStore::for_external_clients(blobs, refusals.clone()))
             .map_err(|why| Failure::new(Kind::Internal, "the open door cannot be set up").because(why))?;
         let me = *swarm.local_peer_id();
         let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
@@ -79,7 +79,7 @@ impl Door {
                 .because(error.to_string())
                 .hint("another address: --open IP:PORT (port 0: any free one)")
         })?;
-        let shared = Arc::new(Shared { listening: Mutex::new(listening), inside: AtomicUsize::new(0) });
+        let shared = Arc::new(Shared { listening: Mutex::new(listening), established: AtomicUsize::new(0) });
         let (stop, stopped) = watch::channel(false);
         let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
         let task = Mutex::new(Some(tokio::spawn(task.run(stopped))));
@@ -96,11 +96,11 @@ impl Door {
     /// What `GET /v1/status` says of the door.
     pub(crate) fn status(&self) -> OpenDoor {
         let listening = lock(&self.shared.listening);
-        let usable = listening.0.iter().filter(|address| address.is_usable());
+        let usable = listening.addresses().filter(|address| address.is_usable());
         OpenDoor {
             peer: self.me.to_base58(),
             addresses: usable.map(|address| format!("{address}/p2p/{}", self.me)).collect(),
-            connections: self.shared.inside.load(Ordering::Relaxed) as u64,
+            connections: self.shared.established.load(Ordering::Relaxed) as u64,
             refused: self.refusals.counts(),
         }
     }
@@ -115,10 +115,10 @@ impl Door {
     }
 }
 
-fn swarm(keypair: &Keypair, store: Store) -> Result<Swarm<Behaviour>, String> {
+fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, String> {
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
-    let transport = bare_within(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
+    let transport = transport_with_stream_limit(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
     // A stranger that opens a socket and says nothing must not keep its place.
     let transport = libp2p::core::transport::timeout::TransportTimeout::new(
         transport,
@@ -128,10 +128,10 @@ fn swarm(keypair: &Keypair, store: Store) -> Result<Swarm<Behaviour>, String> {
         .with_agent_version(AGENT.to_owned())
         .with_cache_size(0);
     let behaviour = Behaviour {
-        threshold: Threshold::default(),
+        limits: ConnectionLimits::default(),
         identify: identify::Behaviour::new(identify),
         ping: ping::Behaviour::default(),
-        kad: Attended::new(me, store),
+        kad: NoDialKad::new(me, store),
     };
     let config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(Duration::from_millis(DOOR_IDLE_MS_MAX))
@@ -151,7 +151,7 @@ impl Task {
     }
 
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
-        lock(&self.shared.listening).follow(&event);
+        lock(&self.shared.listening).on_swarm_event(&event);
         match event {
             SwarmEvent::IncomingConnectionError {
                 send_back_addr,
@@ -163,7 +163,7 @@ impl Task {
                 }
             }
             SwarmEvent::ConnectionEstablished { .. } | SwarmEvent::ConnectionClosed { .. } => {
-                self.shared.inside.store(self.swarm.behaviour().threshold.inside(), Ordering::Relaxed);
+                self.shared.established.store(self.swarm.behaviour().limits.established(), Ordering::Relaxed);
             }
             _ => {}
         }

@@ -30,8 +30,8 @@ pub(crate) mod tests;
 
 pub(crate) use blob_store::Shelf;
 pub(crate) use gateway::Door;
-pub(crate) use members::{Walks, members};
-pub(crate) use no_dial::Attended;
+pub(crate) use members::{Lookups, members};
+pub(crate) use no_dial::NoDialKad;
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;
@@ -44,7 +44,7 @@ const PROTOCOL: StreamProtocol = StreamProtocol::new("/chinwag/kad/1.0.0");
 /// A peer that does not answer for this long is passed over. A member's round trip is far below it.
 const REQUEST_MS_MAX: u64 = 1_000;
 /// How long a whole walk may take.
-const WALK_MS_MAX: u64 = 5_000;
+const LOOKUP_MS_MAX: u64 = 5_000;
 /// Owners of a record, which are also the peers that a walk looks for.
 const REPLICATION: NonZeroUsize =
     NonZeroUsize::new(chinwag_dht::OWNERS_DEFAULT).expect("a record has owners");
@@ -55,7 +55,7 @@ fn config() -> kad::Config {
     let mut config = kad::Config::new(PROTOCOL);
     config
         .set_replication_factor(REPLICATION)
-        .set_query_timeout(Duration::from_millis(WALK_MS_MAX))
+        .set_query_timeout(Duration::from_millis(LOOKUP_MS_MAX))
         .set_substreams_timeout(Duration::from_millis(REQUEST_MS_MAX))
         .set_max_packet_size(KAD_MESSAGE_BYTES_MAX)
         .set_kbucket_inserts(kad::BucketInserts::Manual)

@@ -12,7 +12,7 @@
 //! - **A new peer in a table of fewer than 20 starts a bootstrap** that can't be disabled. With 64 members it cost each
 //!   of them several per cent of a core for seconds after a join. The wrapper cancels it.
 
-use super::store::Store;
+use super::store::ReadOnlyStore;
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::kad::store::MemoryStore;
@@ -29,20 +29,20 @@ use std::task::{Context, Poll};
 type ToHandler = THandlerInEvent<Behaviour<MemoryStore>>;
 
 /// Kademlia in server mode that never dials.
-pub(crate) struct Attended {
-    pub(super) kad: Behaviour<Store>,
+pub(crate) struct NoDialKad {
+    pub(super) kad: Behaviour<ReadOnlyStore>,
 }
 
-impl Attended {
+impl NoDialKad {
     /// Starts in server mode, without waiting for a confirmed external address.
-    pub(super) fn new(me: PeerId, store: Store) -> Self {
+    pub(super) fn new(me: PeerId, store: ReadOnlyStore) -> Self {
         let mut kad = Behaviour::with_config(me, store, super::config());
         kad.set_mode(Some(kad::Mode::Server));
-        Attended { kad }
+        NoDialKad { kad }
     }
 
     /// Ends the walks that nobody asked for. Whether there was one.
-    fn cut_bootstraps_short(&mut self) -> bool {
+    fn cancel_bootstraps(&mut self) -> bool {
         let mut found = false;
         for mut query in self.kad.iter_queries_mut() {
             if matches!(query.info(), kad::QueryInfo::Bootstrap { .. }) {
@@ -54,8 +54,8 @@ impl Attended {
     }
 }
 
-impl NetworkBehaviour for Attended {
-    type ConnectionHandler = <Behaviour<Store> as NetworkBehaviour>::ConnectionHandler;
+impl NetworkBehaviour for NoDialKad {
+    type ConnectionHandler = <Behaviour<ReadOnlyStore> as NetworkBehaviour>::ConnectionHandler;
     type ToSwarm = Event;
 
     fn handle_established_inbound_connection(
@@ -95,10 +95,10 @@ impl NetworkBehaviour for Attended {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
         loop {
             let polled = self.kad.poll(cx);
-            let cut_short = self.cut_bootstraps_short();
+            let cancelled = self.cancel_bootstraps();
             match polled {
                 // What was cut short is to be cleaned up.
-                Poll::Pending if cut_short => {}
+                Poll::Pending if cancelled => {}
                 Poll::Ready(ToSwarm::Dial { opts }) => {
                     let failure = DialFailure {
                         peer_id: opts.get_peer_id(),

@@ -1,7 +1,7 @@
 //! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs, and refuses puts and provider records.
 
 use super::blob_store::Shelf;
-use super::rate_limit::Meter;
+use super::rate_limit::RateLimiter;
 use super::refusals::{Reason, Refusals};
 use chinwag_dht::{BlobHash, Content, RecordKey as DhtKey};
 use chinwag_os::lock;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 /// Serves the blobs of a [`Shelf`] to the peers of one swarm.
-pub(crate) struct Store {
+pub(crate) struct ReadOnlyStore {
     blobs: Arc<dyn Shelf>,
     /// `None` in the members' swarm, which has no rate limits.
     external: Option<ExternalClients>,
@@ -25,18 +25,18 @@ pub(crate) struct Store {
 /// Rate limits and refusal counters for peers that aren't members.
 struct ExternalClients {
     /// Behind a lock because `RecordStore::get` takes `&self`.
-    limiter: Mutex<Meter>,
+    limiter: Mutex<RateLimiter>,
     refusals: Refusals,
 }
 
-impl Store {
+impl ReadOnlyStore {
     pub(super) fn for_members(blobs: Arc<dyn Shelf>) -> Self {
-        Store { blobs, external: None, requester: None }
+        ReadOnlyStore { blobs, external: None, requester: None }
     }
 
     pub(super) fn for_external_clients(blobs: Arc<dyn Shelf>, refusals: Refusals) -> Self {
-        let limiter = Mutex::new(Meter::new(Instant::now()));
-        Store { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
+        let limiter = Mutex::new(RateLimiter::new(Instant::now()));
+        ReadOnlyStore { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
     }
 
     /// Attributes the following calls to `peer`.
@@ -75,7 +75,7 @@ impl Store {
     }
 }
 
-impl RecordStore for Store {
+impl RecordStore for ReadOnlyStore {
     type RecordsIter<'a> = Empty<Cow<'a, Record>>;
     type ProvidedIter<'a> = Empty<Cow<'a, ProviderRecord>>;
 

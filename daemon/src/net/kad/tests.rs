@@ -22,18 +22,18 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Far above what anything takes, far below what a person waits.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A record store in memory, which remembers what it was asked to fetch.
 #[derive(Default)]
-pub(crate) struct MemoryShelf {
+pub(crate) struct MemoryBlobStore {
     records: Mutex<BTreeMap<RecordKey, DhtRecord>>,
     fetched: Mutex<Vec<BlobHash>>,
 }
 
-impl MemoryShelf {
-    pub(crate) fn holding(blobs: &[&[u8]]) -> Arc<Self> {
-        let shelf = Arc::new(MemoryShelf::default());
+impl MemoryBlobStore {
+    pub(crate) fn with_blobs(blobs: &[&[u8]]) -> Arc<Self> {
+        let shelf = Arc::new(MemoryBlobStore::default());
         blobs.iter().for_each(|bytes| shelf.insert(bytes));
         shelf
     }
@@ -44,7 +44,7 @@ impl MemoryShelf {
     }
 }
 
-impl Shelf for MemoryShelf {
+impl Shelf for MemoryBlobStore {
     fn get(&self, key: &RecordKey) -> Option<DhtRecord> {
         self.records.lock().unwrap().get(key).cloned()
     }
@@ -58,7 +58,7 @@ fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
 }
 
-async fn open(shelf: Arc<MemoryShelf>) -> (Door, EventSink) {
+async fn open(shelf: Arc<MemoryBlobStore>) -> (Door, EventSink) {
     let events = EventSink::in_memory();
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
@@ -67,13 +67,13 @@ async fn open(shelf: Arc<MemoryShelf>) -> (Door, EventSink) {
 }
 
 /// A foreign program: libp2p over TCP with Kademlia as a client.
-struct Program {
+struct Client {
     swarm: Swarm<kad::Behaviour<MemoryStore>>,
 }
 
-impl Program {
+impl Client {
     async fn at(door: &Door) -> Self {
-        let mut program = Program::new();
+        let mut program = Client::new();
         program.dial(door).await.unwrap();
         program
     }
@@ -88,12 +88,12 @@ impl Program {
             .boxed();
         let mut config = kad::Config::new(PROTOCOL);
         // Longer than a test waits, so that a request without an answer fails the test.
-        config.set_substreams_timeout(2 * PATIENCE);
+        config.set_substreams_timeout(2 * TIMEOUT);
         config.set_max_packet_size(1024 * 1024).set_periodic_bootstrap_interval(None);
         let limits = MemoryStoreConfig { max_value_bytes: 1024 * 1024, ..MemoryStoreConfig::default() };
         let kad = kad::Behaviour::with_config(me, MemoryStore::with_config(me, limits), config);
-        let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(PATIENCE);
-        Program { swarm: Swarm::new(transport, kad, me, config) }
+        let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(TIMEOUT);
+        Client { swarm: Swarm::new(transport, kad, me, config) }
     }
 
     /// Connects to the door; why not, if it does not come to it.
@@ -119,7 +119,7 @@ impl Program {
                 }
             }
         };
-        timeout(PATIENCE, search).await.expect("what is waited for happens")
+        timeout(TIMEOUT, search).await.expect("what is waited for happens")
     }
 
     /// The first progress of a query that `wanted` takes: its id, its result, and whether that is the last one.
@@ -164,8 +164,8 @@ fn name(value: &[u8]) -> Vec<u8> {
 async fn a_client_gets_blobs_of_every_size() {
     let largest = vec![7; RECORD_BYTES_MAX];
     let blobs = [&b"hello"[..], b"", &largest];
-    let (door, _) = open(MemoryShelf::holding(&blobs)).await;
-    let mut ada = Program::at(&door).await;
+    let (door, _) = open(MemoryBlobStore::with_blobs(&blobs)).await;
+    let mut ada = Client::at(&door).await;
     for value in blobs {
         assert_eq!(ada.get(&name(value)).await.as_deref(), Some(value));
     }
@@ -176,8 +176,8 @@ async fn a_client_gets_blobs_of_every_size() {
 
 #[tokio::test]
 async fn a_put_is_refused_and_the_connection_stays_usable() {
-    let (door, events) = open(MemoryShelf::holding(&[b"stored"])).await;
-    let mut ada = Program::at(&door).await;
+    let (door, events) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
+    let mut ada = Client::at(&door).await;
     for (key, value) in [(name(b"new"), &b"new"[..]), (name(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
     {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
@@ -194,10 +194,10 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
 }
 
 #[tokio::test]
-async fn a_miss_asks_the_overlay_and_a_cell_never_does() {
-    let shelf = Arc::new(MemoryShelf::default());
+async fn a_miss_fetches_a_blob_but_never_a_cell() {
+    let shelf = Arc::new(MemoryBlobStore::default());
     let (door, _) = open(shelf.clone()).await;
-    let mut ada = Program::at(&door).await;
+    let mut ada = Client::at(&door).await;
     assert_eq!(ada.get(&name(b"elsewhere")).await, None);
     assert_eq!(ada.get(b"/chinwag/cell/greeting").await, None);
     assert_eq!(*shelf.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
@@ -210,7 +210,7 @@ async fn a_miss_asks_the_overlay_and_a_cell_never_does() {
 #[tokio::test]
 async fn a_provider_record_is_refused() {
     let (door, _) = open(Arc::default()).await;
-    let mut ada = Program::at(&door).await;
+    let mut ada = Client::at(&door).await;
     let reachable: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     ada.swarm.add_external_address(reachable);
     ada.swarm.behaviour_mut().start_providing(name(b"large").into()).unwrap();
@@ -225,22 +225,22 @@ async fn a_provider_record_is_refused() {
             let _elapsed = timeout(Duration::from_millis(5), ada.swarm.select_next_some()).await;
         }
     };
-    timeout(PATIENCE, refused).await.expect("the provider record arrives");
+    timeout(TIMEOUT, refused).await.expect("the provider record arrives");
     assert_eq!(door.status().refused, [("read_only".to_owned(), 1)].into());
     door.close().await;
 }
 
 #[tokio::test]
-async fn a_crowd_from_one_address_is_counted_and_told() {
-    let (door, _) = open(MemoryShelf::holding(&[b"stored"])).await;
-    let mut inside = Vec::new();
+async fn connections_beyond_the_limit_per_ip_are_refused() {
+    let (door, _) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
+    let mut established = Vec::new();
     for _ in 0..DOOR_CONNECTIONS_PER_IP_MAX {
-        inside.push(Program::at(&door).await);
+        established.push(Client::at(&door).await);
     }
-    assert!(Program::new().dial(&door).await.is_err());
+    assert!(Client::new().dial(&door).await.is_err());
     let status = door.status();
     assert_eq!(status.refused, [("ip_connections".to_owned(), 1)].into());
     assert_eq!(status.connections, DOOR_CONNECTIONS_PER_IP_MAX as u64);
-    assert!(inside[0].get(&name(b"stored")).await.is_some(), "connected clients are still served");
+    assert!(established[0].get(&name(b"stored")).await.is_some(), "connected clients are still served");
     door.close().await;
 }

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_let_us_in_is_dialled_ever_more_rarely() {
+    fn failed_dials_back_off_exponentially() {
         let mut hits = Hits::default();
         // Heard every second for a day.
         let dials = |hits: &mut Hits, standing| {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_forgives_all() {
+    fn a_connection_resets_the_backoff() {
         let mut hits = Hits::default();
         for s in 0..1_000 {
             hits.heard(at(s), id(1), &[address(1)], Standing::Stranger);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_several_networks_come_together_newest_first() {
+    fn addresses_from_several_networks_are_merged_newest_first() {
         let mut hits = Hits::default();
         assert_eq!(hits.heard(at(0), id(1), &[address(1)], Standing::Member), Some(vec![address(1)]));
         assert_eq!(hits.heard(at(1), id(1), &[address(2)], Standing::Member), None);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_of_strangers_costs_a_bounded_number_of_dials_and_a_bounded_memory() {
+    fn unknown_peers_cost_bounded_dials_and_memory() {
         let mut hits = Hits::default();
         let crowd = (0..10_000).filter(|n| {
             hits.heard(at(u64::from(*n) / 1_000), id(*n), &[address(1)], Standing::Stranger).is_some()

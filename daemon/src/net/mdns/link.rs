@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_are_the_addresses_that_others_can_use() {
+    fn links_exclude_loopback_and_link_local_ipv6() {
         let addresses: Vec<Address> = [
             "/ip4/127.0.0.1/tcp/1",
             "/ip4/10.0.0.1/tcp/1",

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_understood_by_its_own_overlay_alone() {
+    fn packets_of_another_overlay_are_ignored() {
         let packet = announcement(&service(1), "word", &announced());
         assert_eq!(read(&packet, &service(1)), Some(Message::Announcement(announced())));
         assert_eq!(read(&packet, &service(2)), None);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_a_hash_of_the_overlay_is_told() {
+    fn packets_do_not_reveal_the_overlay_id() {
         let overlay = OverlayId::from_bytes(*b"an overlay's id.");
         let name = Service::of(overlay).name();
         assert!(name.starts_with("_p2p-") && name.ends_with("._udp.local"), "{name}");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn pointers_are_followed_backwards_only() {
+    fn name_compression_pointers_must_point_backwards() {
         // Two questions: the first asks for an address, the second has a pointer for its name.
         let ours = service(1);
         let mut packet = question(&ours);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_speaks_for_itself_and_for_addresses_that_others_can_use() {
+    fn an_announcement_keeps_only_usable_addresses_of_one_peer() {
         let other = Keypair::from_secret([8; 32]).id();
         let me = announced().peer;
         let texts = [
@@ -237,12 +237,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn parsing_random_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = read(&bytes, &service(1));
         }
 
         #[test]
-        fn a_damaged_announcement_is_read_or_refused(at in 0_usize..400, byte: u8, cut in 0_usize..400) {
+        fn parsing_a_corrupt_announcement_never_panics(at in 0_usize..400, byte: u8, cut in 0_usize..400) {
             let mut packet = announcement(&service(1), "word", &announced());
             let len = packet.len();
             packet[at % len] = byte;

@@ -13,18 +13,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// How long a sighting outlives the connection to its peer, which may be restarting.
-const SIGHTING_LIFE: Duration = Duration::from_secs(60);
+const OBSERVATION_TTL: Duration = Duration::from_secs(60);
 /// Minimum time between two changes of the seen addresses: each one is gossiped to all members.
-const CHANGE_SPACING: Duration = Duration::from_secs(30);
+const CHANGE_INTERVAL_MIN: Duration = Duration::from_secs(30);
 /// Seen addresses of one IP family: a machine may have two uplinks.
-const SEEN_MAX: usize = 2;
+const OBSERVED_MAX: usize = 2;
 
 /// The state of the port mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Mapping {
     /// The router has not been asked.
     #[default]
-    Unasked,
+    NotRequested,
     /// The router has refused, or has not answered.
     Refused,
     /// The router forwards these addresses; asked by this protocol.
@@ -41,8 +41,8 @@ pub(crate) struct Exposure {
     announced: Vec<Address>,
     mapping: Mapping,
     /// Our address as each peer has reported it, and when that expires.
-    sightings: BTreeMap<NodeId, (Address, Moment)>,
-    seen: Vec<Address>,
+    observations: BTreeMap<NodeId, (Address, Moment)>,
+    observed: Vec<Address>,
     next_change: Moment,
     /// Whether a peer has connected from the internet since this node has an open address.
     was_reached: bool,
@@ -60,7 +60,7 @@ impl Exposure {
         for lost in lost {
             let is_other_family = |address: &Address| address.socket.is_ipv4() != lost.socket.is_ipv4();
             // The peers of connections that survive confirm theirs in `update`.
-            self.sightings
+            self.observations
                 .values_mut()
                 .filter(|(at, _)| !is_other_family(at))
                 .for_each(|(_, until)| *until = Moment::ZERO);
@@ -79,40 +79,41 @@ impl Exposure {
 
     pub(crate) fn sight(&mut self, now: Moment, by: NodeId, at: Address) {
         if at.is_public() && at.is_usable() {
-            self.sightings.insert(by, (at, now + SIGHTING_LIFE));
+            self.observations.insert(by, (at, now + OBSERVATION_TTL));
         }
     }
 
     /// Notes that a peer has connected from the internet.
     pub(crate) fn reach(&mut self) {
-        self.was_reached |= self.open().is_some();
+        self.was_reached |= self.open_address().is_some();
     }
 
-    pub(super) fn map(&mut self, mapping: Mapping) {
+    pub(super) fn set_mapping(&mut self, mapping: Mapping) {
         self.mapping = mapping;
     }
 
     /// Expires sightings, and chooses the seen addresses. `is_connected` is true of peers with a direct connection.
     pub(crate) fn update(&mut self, now: Moment, is_connected: impl Fn(&NodeId) -> bool) {
-        self.sightings.retain(|by, (_, until)| {
+        self.observations.retain(|by, (_, until)| {
             if is_connected(by) {
-                *until = now + SIGHTING_LIFE;
+                *until = now + OBSERVATION_TTL;
             }
             now < *until
         });
-        self.was_reached &= self.open().is_some();
-        let seen: Vec<Address> =
-            [true, false].into_iter().flat_map(|is_v4| self.choose_seen(is_v4)).collect();
-        if seen != self.seen && (now >= self.next_change || self.seen.is_empty()) {
-            (self.seen, self.next_change) = (seen, now + CHANGE_SPACING);
+        self.was_reached &= self.open_address().is_some();
+        let observed: Vec<Address> =
+            [true, false].into_iter().flat_map(|is_v4| self.choose_observed(is_v4)).collect();
+        if observed != self.observed && (now >= self.next_change || self.observed.is_empty()) {
+            (self.observed, self.next_change) = (observed, now + CHANGE_INTERVAL_MIN);
         }
     }
 
     /// The IP addresses that most peers see, each with the port that most see. Without such a port, the listening one is a guess.
-    fn choose_seen(&self, is_v4: bool) -> Vec<Address> {
+    fn choose_observed(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
         let ips = self.translated().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
-        let ips: BTreeSet<IpAddr> = by_frequency(ips).into_iter().take(SEEN_MAX).map(|(ip, _)| ip).collect();
+        let ips: BTreeSet<IpAddr> =
+            by_frequency(ips).into_iter().take(OBSERVED_MAX).map(|(ip, _)| ip).collect();
         let with_port = |ip| {
             let quic = self.translated().filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
             let port = match by_frequency(quic.map(|at| at.socket.port()))[..] {
@@ -132,7 +133,7 @@ impl Exposure {
                 own.socket.ip() == at.socket.ip() || own.network() == Network::Public6 && at.socket.is_ipv6()
             })
         };
-        self.sightings.values().map(|(at, _)| *at).filter(move |at| !is_own(at))
+        self.observations.values().map(|(at, _)| *at).filter(move |at| !is_own(at))
     }
 
     pub(super) fn quic_port(&self, is_v4: bool) -> Option<u16> {
@@ -151,8 +152,9 @@ impl Exposure {
     /// The mapped addresses, unless peers see another IP address: then a second NAT is in front of the router.
     pub(super) fn mapped(&self) -> impl Iterator<Item = &Address> {
         let mapped = if let Mapping::Granted(_, mapped) = &self.mapping { &mapped[..] } else { &[] };
-        let is_seen = |at: &Address| self.seen.iter().any(|seen| seen.socket.ip() == at.socket.ip());
-        mapped.iter().filter(move |at| at.is_public() && (self.seen.is_empty() || is_seen(at)))
+        let is_observed =
+            |at: &Address| self.observed.iter().any(|observed| observed.socket.ip() == at.socket.ip());
+        mapped.iter().filter(move |at| at.is_public() && (self.observed.is_empty() || is_observed(at)))
     }
 
     /// The addresses of other machines that lead to this one without a knock.
@@ -161,22 +163,23 @@ impl Exposure {
     }
 
     /// A public IPv4 address that needs no knock.
-    pub(super) fn open(&self) -> Option<SocketAddr> {
+    pub(super) fn open_address(&self) -> Option<SocketAddr> {
         self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
     }
 
     /// The addresses for the record. Public ones come first, because a long list is cut.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut known = BTreeSet::new();
-        let all = self.forwarded().chain(&self.seen).chain(&self.listening);
+        let all = self.forwarded().chain(&self.observed).chain(&self.listening);
         let mut addresses = all.copied().filter(|at| known.insert(*at)).collect();
         address::cut(&mut addresses, |ip| self.used.contains(&ip));
         addresses
     }
 
     /// Whether a member with these addresses is behind another router, or on the internet.
-    pub(super) fn is_elsewhere(&self, addresses: &[Address]) -> bool {
-        let is_ours = |at: &Address| self.seen.iter().any(|seen| seen.socket.ip() == at.socket.ip());
+    pub(super) fn is_remote(&self, addresses: &[Address]) -> bool {
+        let is_ours =
+            |at: &Address| self.observed.iter().any(|observed| observed.socket.ip() == at.socket.ip());
         addresses.iter().any(|at| at.network() == Network::Public && !is_ours(at))
     }
 
@@ -188,11 +191,11 @@ impl Exposure {
             [] => true,
             [(at, peers), ..] => peers > 1 || keeps_port(at),
         };
-        match self.open() {
+        match self.open_address() {
             Some(_) if self.was_reached => ReachKind::Open,
             Some(_) => ReachKind::Public,
-            None if self.sightings.is_empty() => ReachKind::Local,
-            None if !self.sightings.values().any(|(at, _)| is_quic(at)) => ReachKind::NoUdp,
+            None if self.observations.is_empty() => ReachKind::Local,
+            None if !self.observations.values().any(|(at, _)| is_quic(at)) => ReachKind::NoUdp,
             None if is_easy => ReachKind::EasyNat,
             None => ReachKind::HardNat,
         }
@@ -223,10 +226,10 @@ mod tests {
         Moment::from_millis(seconds * 1_000)
     }
 
-    fn seen_at(sightings: &[Address]) -> Exposure {
+    fn observed_at(observations: &[Address]) -> Exposure {
         let mut exposure = Exposure::default();
         exposure.listen(vec![quic(LAN)]);
-        for (n, address) in sightings.iter().enumerate() {
+        for (n, address) in observations.iter().enumerate() {
             exposure.sight(at(0), NodeId::from_bytes([n as u8; 32]), *address);
         }
         exposure.update(at(0), |_| true);
@@ -247,10 +250,10 @@ mod tests {
     }
 
     #[test]
-    fn sightings_give_the_address_and_the_kind_of_router() {
+    fn observations_give_the_public_address_and_the_nat_type() {
         let [data_dir, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
         let tcp = Address { transport: Transport::Tcp, ..one };
-        for (sightings, seen, kind) in [
+        for (observations, observed, kind) in [
             (&[][..], &[][..], ReachKind::Local),
             (&[quic("10.0.0.1:7171"), quic("203.0.113.9:0")], &[], ReachKind::Local),
             (&[data_dir], &[data_dir], ReachKind::EasyNat),
@@ -259,14 +262,14 @@ mod tests {
             (&[one, two], &[data_dir], ReachKind::HardNat),
             (&[tcp], &[data_dir], ReachKind::NoUdp),
         ] {
-            let exposure = seen_at(sightings);
-            assert_eq!((&exposure.seen[..], exposure.kind()), (seen, kind), "{sightings:?}");
+            let exposure = observed_at(observations);
+            assert_eq!((&exposure.observed[..], exposure.kind()), (observed, kind), "{observations:?}");
         }
     }
 
     #[test]
     fn a_lying_peer_displaces_no_address_and_changes_the_record_twice_a_minute() {
-        let mut exposure = seen_at(&[quic(HOME)]);
+        let mut exposure = observed_at(&[quic(HOME)]);
         let mut records = BTreeSet::new();
         for second in 0..60 {
             exposure.sight(at(second), NodeId::from_bytes([9; 32]), quic(&format!("198.51.100.{second}:1")));
@@ -278,13 +281,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seen_address_ends_a_minute_after_its_peer_or_with_a_move() {
-        let mut exposure = seen_at(&[quic(HOME)]);
+    fn an_observed_address_expires_after_a_disconnect_or_a_move() {
+        let mut exposure = observed_at(&[quic(HOME)]);
         exposure.update(at(59), |_| false);
         assert_eq!(exposure.addresses(), [quic(HOME), quic(LAN)]);
         exposure.update(at(60), |_| false);
         assert_eq!(exposure.addresses(), [quic(LAN)]);
-        let mut exposure = seen_at(&[quic(HOME)]);
+        let mut exposure = observed_at(&[quic(HOME)]);
         exposure.listen(vec![quic("10.0.0.2:7171")]);
         exposure.update(at(1), |_| false);
         assert_eq!(exposure.addresses(), [quic("10.0.0.2:7171")]);
@@ -293,9 +296,9 @@ mod tests {
     #[test]
     fn a_mapping_behind_a_second_nat_is_not_announced() {
         for (mapped, is_open) in [(HOME, true), ("100.64.0.7:7171", false), ("198.51.100.1:7171", false)] {
-            let mut exposure = seen_at(&[quic(HOME)]);
-            exposure.map(Mapping::Granted("PCP", vec![quic(mapped)]));
-            assert_eq!(exposure.open().is_some(), is_open, "{mapped}");
+            let mut exposure = observed_at(&[quic(HOME)]);
+            exposure.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
+            assert_eq!(exposure.open_address().is_some(), is_open, "{mapped}");
         }
     }
 }

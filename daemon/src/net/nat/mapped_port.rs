@@ -18,7 +18,7 @@ const LIFETIME_S: u32 = 7_200;
 const RETRIES: TimeoutConfig =
     TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
 /// A search, which a router may delay by three seconds, and four HTTP requests.
-const UPNP_WITHIN: Duration = Duration::from_secs(5);
+const UPNP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The mapping's name in the router's list.
 const DESCRIPTION: &str = "chinwag";
 
@@ -44,10 +44,10 @@ fn default_in(routes: &str) -> Option<Ipv4Addr> {
 pub(super) struct MappedPort {
     internal: Address,
     external: SocketAddr,
-    by: By,
+    method: Method,
 }
 
-enum By {
+enum Method {
     /// PCP, or NAT-PMP if the router has answered that it knows only that.
     Pcp(PortMapping),
     Upnp(Box<Gateway<Tokio>>),
@@ -61,7 +61,7 @@ impl MappedPort {
             Ok(mapped) => return Ok(mapped),
             Err(error) => error,
         };
-        let upnp = timeout(UPNP_WITHIN, Self::by_upnp(router, internal))
+        let upnp = timeout(UPNP_TIMEOUT, Self::by_upnp(router, internal))
             .await
             .unwrap_or_else(|_| Err("no answer".into()));
         upnp.map_err(|upnp| format!("PCP and NAT-PMP: {pcp}; UPnP: {upnp}"))
@@ -79,7 +79,7 @@ impl MappedPort {
             timeout_config: Some(RETRIES),
         };
         let mapping = PortMapping::new(router.into(), internal.socket.ip(), protocol, port, options).await?;
-        Ok(MappedPort { internal, external: external_of(&mapping).await?, by: By::Pcp(mapping) })
+        Ok(MappedPort { internal, external: external_of(&mapping).await?, method: Method::Pcp(mapping) })
     }
 
     async fn by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
@@ -94,17 +94,17 @@ impl MappedPort {
         if gateway.add_port(protocol, external.port(), to, LIFETIME_S, DESCRIPTION).await.is_err() {
             external.set_port(gateway.add_any_port(protocol, to, LIFETIME_S, DESCRIPTION).await?);
         }
-        Ok(MappedPort { internal, external, by: By::Upnp(Box::new(gateway)) })
+        Ok(MappedPort { internal, external, method: Method::Upnp(Box::new(gateway)) })
     }
 
     /// Begins the lifetime anew. The external address may change.
     pub(super) async fn renew(&mut self) -> Result<(), Error> {
-        match &mut self.by {
-            By::Pcp(mapping) => {
+        match &mut self.method {
+            Method::Pcp(mapping) => {
                 mapping.renew().await?;
                 self.external = external_of(mapping).await?;
             }
-            By::Upnp(gateway) => {
+            Method::Upnp(gateway) => {
                 let (protocol, to) = (upnp_protocol(self.internal), self.internal.socket);
                 gateway.add_port(protocol, self.external.port(), to, LIFETIME_S, DESCRIPTION).await?;
                 self.external.set_ip(gateway.get_external_ip().await?);
@@ -115,9 +115,9 @@ impl MappedPort {
 
     /// Deletes the mapping. If that fails, it ends with its lifetime.
     pub(super) async fn delete(self) {
-        match self.by {
-            By::Pcp(mapping) => drop(mapping.try_drop().await),
-            By::Upnp(gateway) => {
+        match self.method {
+            Method::Pcp(mapping) => drop(mapping.try_drop().await),
+            Method::Upnp(gateway) => {
                 drop(gateway.remove_port(upnp_protocol(self.internal), self.external.port()).await)
             }
         }
@@ -133,15 +133,15 @@ impl MappedPort {
 
     /// The lifetime that the router has granted.
     pub(super) fn lifetime(&self) -> Duration {
-        let granted = if let By::Pcp(mapping) = &self.by { mapping.lifetime() } else { LIFETIME_S };
+        let granted = if let Method::Pcp(mapping) = &self.method { mapping.lifetime() } else { LIFETIME_S };
         Duration::from_secs(granted.into())
     }
 
     pub(super) fn protocol(&self) -> &'static str {
-        match &self.by {
-            By::Pcp(mapping) if matches!(mapping.mapping_type(), PortMappingType::NatPmp) => "NAT-PMP",
-            By::Pcp(_) => "PCP",
-            By::Upnp(_) => "UPnP",
+        match &self.method {
+            Method::Pcp(mapping) if matches!(mapping.mapping_type(), PortMappingType::NatPmp) => "NAT-PMP",
+            Method::Pcp(_) => "PCP",
+            Method::Upnp(_) => "UPnP",
         }
     }
 }

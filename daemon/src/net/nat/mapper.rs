@@ -19,13 +19,13 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// How long a direct connection is missing before the router is asked: enough for a knock.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_DELAY: Duration = Duration::from_secs(3);
 /// Longest interval of requests, after a refusal and between renewals. A router forgets its mappings when it restarts.
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// How long the end of the daemon waits for the router.
-const DELETE_WITHIN: Duration = Duration::from_secs(1);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The driver's handle.
 pub(crate) struct Mapper {
@@ -55,9 +55,9 @@ impl Mapper {
 
     /// Decides whether a mapping is needed. Call it about once a second.
     pub(crate) fn follow(&mut self, now: Moment, membership: &Membership, exposure: &Exposure) {
-        let is_missing = exposure.open().is_none() && lacks_direct(membership, exposure);
+        let is_missing = exposure.open_address().is_none() && lacks_direct(membership, exposure);
         self.missing_since = is_missing.then(|| self.missing_since.unwrap_or(now));
-        let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= PATIENCE);
+        let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= REQUEST_DELAY);
         self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
     }
 
@@ -69,20 +69,20 @@ impl Mapper {
     /// Deletes the mapping.
     pub(crate) async fn stop(self) {
         drop(self.stop);
-        let _late = timeout(DELETE_WITHIN, self.task).await;
+        let _late = timeout(DELETE_TIMEOUT, self.task).await;
     }
 }
 
 /// Whether a member in another network has no direct connection. One that isn't alive counts only if none is connected: otherwise
 /// it is more likely to be switched off than out of reach.
 fn lacks_direct(membership: &Membership, exposure: &Exposure) -> bool {
-    let elsewhere = membership.records().filter(|record| {
-        exposure.is_elsewhere(&record.statement().addresses)
+    let remote = membership.records().filter(|record| {
+        exposure.is_remote(&record.statement().addresses)
             && record.id() != membership.me()
             && membership.admits(record)
     });
     let is_cut_off = || !membership.connected().any(|peer| membership.route(&peer) == Some(Route::Internet));
-    elsewhere.map(|record| record.id()).any(|id| match membership.route(&id) {
+    remote.map(|record| record.id()).any(|id| match membership.route(&id) {
         Some(route) => matches!(route, Route::Relay(_)),
         None => membership.is_dialled(&id) && (is_cut_off() || membership.is_alive(&id)),
     })
@@ -106,17 +106,17 @@ impl Task {
                 // The request is repeated as long as a member is missing.
                 let level = if is_new { Level::Info } else { Level::Debug };
                 self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
-                lock(&self.exposure).map(Mapping::Refused);
+                lock(&self.exposure).set_mapping(Mapping::Refused);
                 let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
             }
             while let Some(first) = self.ports.first() {
                 let mapped = self.ports.iter().map(MappedPort::external).collect();
-                lock(&self.exposure).map(Mapping::Granted(first.protocol(), mapped));
+                lock(&self.exposure).set_mapping(Mapping::Granted(first.protocol(), mapped));
                 let interval = (first.lifetime() / 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
                 let _elapsed = timeout(interval, self.moved.notified()).await;
                 self.renew().await;
             }
-            lock(&self.exposure).map(Mapping::Unasked);
+            lock(&self.exposure).set_mapping(Mapping::NotRequested);
         }
     }
 

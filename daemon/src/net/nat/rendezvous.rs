@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_reader_finds_and_opens_a_note() {
+    fn only_the_recipient_finds_and_decrypts_an_item() {
         let [bob, cyn, eve] = [1, 2, 3].map(|n| Keypair::from_secret([n; 32]));
         let keys =
             |me, peer: &Keypair, author: &Keypair, day| Keys::new(me, &peer.id(), &author.id(), day).unwrap();

@@ -18,28 +18,29 @@ pub(crate) struct Report {
     /// The names of relayed members, by the name of their relay.
     relayed: BTreeMap<String, Vec<String>>,
     /// Live members in other networks that no dial reaches.
-    unreached: Vec<String>,
+    unreachable: Vec<String>,
     /// Whether a member in another network is down.
-    misses_one: bool,
+    has_down_member: bool,
     /// Whether a live member has an open address.
-    knows_open: bool,
+    has_open_member: bool,
 }
 
 impl Report {
     pub(crate) fn new(exposure: Exposure, node: &Node, reporter: &Reporter, now: Moment) -> Self {
-        let (relayed, unreached, misses_one, knows_open) = Default::default();
-        let mut report = Report { exposure, relayed, unreached, misses_one, knows_open };
+        let (relayed, unreachable, has_down_member, has_open_member) = Default::default();
+        let mut report = Report { exposure, relayed, unreachable, has_down_member, has_open_member };
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = reporter.name(&member.id);
-            report.knows_open |= member.state.is_present() && member.addresses.iter().any(Address::is_open);
+            report.has_open_member |=
+                member.state.is_present() && member.addresses.iter().any(Address::is_open);
             match membership.route(&member.id) {
                 Some(Route::Relay(relay)) => {
                     report.relayed.entry(reporter.name(&relay)).or_default().push(name)
                 }
-                None if report.exposure.is_elsewhere(&member.addresses) => match member.state {
-                    State::Alive if membership.is_dialled(&member.id) => report.unreached.push(name),
-                    state => report.misses_one |= state == State::Down,
+                None if report.exposure.is_remote(&member.addresses) => match member.state {
+                    State::Alive if membership.is_dialled(&member.id) => report.unreachable.push(name),
+                    state => report.has_down_member |= state == State::Down,
                 },
                 _ => {}
             }
@@ -53,7 +54,7 @@ impl Report {
             return None;
         }
         let kind = self.exposure.kind();
-        let open = self.exposure.open().map(|at| at.to_string()).unwrap_or_default();
+        let open = self.exposure.open_address().map(|at| at.to_string()).unwrap_or_default();
         let mut parts = vec![match kind {
             ReachKind::Open => format!("open: others connect to {open}"),
             ReachKind::Public => format!("public address {open}; no member has connected to it yet"),
@@ -63,7 +64,7 @@ impl Report {
             ReachKind::Local => "no member outside this network is connected".into(),
         }];
         parts.extend(match self.exposure.mapping() {
-            Mapping::Unasked => None,
+            Mapping::NotRequested => None,
             Mapping::Refused => Some("the router maps no port".into()),
             Mapping::Granted(..) if self.exposure.mapped().next().is_none() => {
                 Some("the router maps a port, but is behind a second NAT".into())
@@ -71,8 +72,8 @@ impl Report {
             Mapping::Granted(protocol, _) => Some(format!("port mapped by {protocol}")),
         });
         parts.extend(self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", list(names))));
-        if !self.unreached.is_empty() {
-            parts.push(format!("no connection to {}", list(&self.unreached)));
+        if !self.unreachable.is_empty() {
+            parts.push(format!("no connection to {}", list(&self.unreachable)));
         }
         Some(Reachability { kind, message: parts.join(" · ") })
     }
@@ -81,15 +82,16 @@ impl Report {
         let Reachability { kind, message } = self.reachability()?;
         let port = self.exposure.quic_port(true).unwrap_or(PORT);
         let server = "run one member on a host with a public address, without --no-relay";
-        let is_open = self.exposure.open().is_some();
-        let finding = if !self.unreached.is_empty() || self.misses_one && !self.knows_open && !is_open {
-            Finding::warning("reach", format!("{message} · no member relays"), server)
-        } else if self.relayed.is_empty() {
-            return Some(Finding::good("reach", message));
-        } else {
-            // It works, only more slowly.
-            Finding::good("reach", message)
-        };
+        let is_open = self.exposure.open_address().is_some();
+        let finding =
+            if !self.unreachable.is_empty() || self.has_down_member && !self.has_open_member && !is_open {
+                Finding::warning("reach", format!("{message} · no member relays"), server)
+            } else if self.relayed.is_empty() {
+                return Some(Finding::good("reach", message));
+            } else {
+                // It works, only more slowly.
+                Finding::good("reach", message)
+            };
         Some(match kind {
             ReachKind::Open | ReachKind::NoUdp => finding,
             ReachKind::Public => finding.hint(format!("allow UDP and TCP port {port} in this machine's firewall")),

@@ -98,7 +98,7 @@ mod tests {
     use chinwag_base::Keypair;
 
     #[test]
-    fn addresses_and_ids_survive_the_way_to_libp2p_and_back() {
+    fn addresses_and_ids_round_trip_through_libp2p() {
         for text in ["/ip4/127.0.0.1/tcp/7171", "/ip6/::1/udp/7171/quic-v1", "/ip4/10.0.0.1/udp/1/quic-v1"] {
             let address: Address = text.parse().unwrap();
             let multiaddr = to_multiaddr(&address);

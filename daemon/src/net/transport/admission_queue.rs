@@ -4,7 +4,7 @@
 //! connection replaces the oldest one, provided that it has had enough time: thousands of idle connections can't keep members
 //! out.
 
-use super::ADMISSION_MS_SURE;
+use super::ADMISSION_GRACE_MS;
 use chinwag_base::limits::ADMISSIONS_MAX;
 use chinwag_os::lock;
 use std::collections::VecDeque;
@@ -15,21 +15,21 @@ use tokio::time::Instant;
 
 /// The queue: since when each place is taken, oldest first, and by which connection.
 #[derive(Default)]
-pub(super) struct Queue(Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>);
+pub(super) struct AdmissionQueue(Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>);
 
-impl Queue {
+impl AdmissionQueue {
     /// Takes a place; `None` if the queue is full of new connections. The ticket resolves when a newer connection takes the
     /// place. Dropping it frees the place.
     pub(super) fn enter(&self) -> Option<oneshot::Receiver<()>> {
-        let mut places = lock(&self.0);
-        places.retain(|(_, place)| !place.is_closed());
-        if places.len() >= ADMISSIONS_MAX {
-            let sure = Duration::from_millis(ADMISSION_MS_SURE);
-            places.front().filter(|(since, _)| since.elapsed() >= sure)?;
-            places.pop_front();
+        let mut slots = lock(&self.0);
+        slots.retain(|(_, slot)| !slot.is_closed());
+        if slots.len() >= ADMISSIONS_MAX {
+            let grace = Duration::from_millis(ADMISSION_GRACE_MS);
+            slots.front().filter(|(since, _)| since.elapsed() >= grace)?;
+            slots.pop_front();
         }
-        let (place, ticket) = oneshot::channel();
-        places.push_back((Instant::now(), place));
+        let (slot, ticket) = oneshot::channel();
+        slots.push_back((Instant::now(), slot));
         Some(ticket)
     }
 }
@@ -40,11 +40,11 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_makes_room_once_it_has_had_its_time() {
-        let queue = Queue::default();
+    async fn a_full_queue_evicts_the_oldest_after_its_grace_period() {
+        let queue = AdmissionQueue::default();
         let mut tickets: Vec<_> = (0..ADMISSIONS_MAX).map(|_| queue.enter().unwrap()).collect();
         assert!(queue.enter().is_none(), "all have just come");
-        tokio::time::advance(Duration::from_millis(ADMISSION_MS_SURE)).await;
+        tokio::time::advance(Duration::from_millis(ADMISSION_GRACE_MS)).await;
         let late = queue.enter().unwrap();
         assert!((&mut tickets[0]).now_or_never().is_some());
         assert!((&mut tickets[1]).now_or_never().is_none());

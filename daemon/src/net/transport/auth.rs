@@ -6,13 +6,13 @@
 use super::CONNECTIONS_INBOUND_MAX;
 use super::address::{from_multiaddr, peer_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
-use super::admission_queue::Queue;
+use super::admission_queue::AdmissionQueue;
 use super::base::{Muxed, innermost_io};
 use super::clocks::Clocks;
-use super::close_timeout::Hasty;
-use super::dialling::{Plans, Turn};
-use super::exchange::{self, Introduced, Outcome};
-use super::inbox::{EventSender, Told};
+use super::close_timeout::CloseTimeout;
+use super::dialling::{DialPlans, DialSlot};
+use super::exchange::{self, Handshake, Outcome};
+use super::inbox::{EventSender, QueuedEvent};
 use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening};
 use chinwag_base::NodeId;
 use chinwag_base::address::Transport as Kind;
@@ -38,7 +38,7 @@ use tokio::time::timeout;
 
 /// Why a connection or a listener failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DoorError {
+pub(super) enum AuthTransportError {
     #[error("the connection failed: {0}")]
     Failed(#[from] DialFailure),
     #[error("cannot listen: {0}")]
@@ -70,16 +70,16 @@ pub(super) struct Shared {
     instances: Mutex<BTreeMap<NodeId, u64>>,
     /// Established connections.
     pub(super) connections: AtomicUsize,
-    pub(super) plans: Plans,
+    pub(super) dial_plans: DialPlans,
     /// Results of the exchange, until the swarm reports the connection. By peer, whether we dialled, and address.
-    introduced: Mutex<VecDeque<(Key, Introduced)>>,
+    handshake: Mutex<VecDeque<(Key, Handshake)>>,
     pub(super) clocks: Clocks,
     /// Peers that a lab has cut off, see [`Network::cut`](super::Network::cut).
     pub(super) cut: watch::Sender<BTreeSet<NodeId>>,
-    queue: Queue,
+    queue: AdmissionQueue,
     lingering: Arc<Semaphore>,
     /// Weak, because handles keep this struct alive and the inbox must end all the same.
-    events: WeakSender<Told>,
+    events: WeakSender<QueuedEvent>,
 }
 
 type Key = (PeerId, bool, Multiaddr);
@@ -91,11 +91,11 @@ impl Shared {
             instance,
             instances: Mutex::default(),
             connections: AtomicUsize::new(0),
-            plans: Plans::default(),
-            introduced: Mutex::default(),
+            dial_plans: DialPlans::default(),
+            handshake: Mutex::default(),
             clocks: Clocks::default(),
             cut: watch::Sender::default(),
-            queue: Queue::default(),
+            queue: AdmissionQueue::default(),
             lingering: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
             events: events.downgrade(),
         })
@@ -119,34 +119,39 @@ impl Shared {
     }
 
     /// Waits until a peer is no longer cut off. The caller's time limit ends the attempt before.
-    async fn pass(&self, peer: &NodeId) {
+    async fn wait_while_cut(&self, peer: &NodeId) {
         let mut cut = self.cut.subscribe();
-        let _gone = cut.wait_for(|cut| !cut.contains(peer)).await;
+        let _closed = cut.wait_for(|cut| !cut.contains(peer)).await;
     }
 
     /// Stores the result of the exchange with a peer until the swarm reports the connection.
-    fn keep(&self, node: NodeId, key: Key, introduced: Introduced) {
-        if let Some(reading) = introduced.clock {
-            self.clocks.note(node, reading, clock::now());
+    fn store_handshake(&self, node: NodeId, key: Key, handshake: Handshake) {
+        if let Some(reading) = handshake.clock {
+            self.clocks.insert(node, reading, clock::now());
         }
-        let mut all = lock(&self.introduced);
+        let mut all = lock(&self.handshake);
         // If the swarm drops a connection before reporting it, its row stays.
         if all.len() >= CONNECTIONS_MAX {
             all.pop_front();
         }
-        all.push_back((key, introduced));
+        all.push_back((key, handshake));
     }
 
     /// Removes and returns the result of the exchange with a peer.
-    pub(super) fn take(&self, peer: PeerId, dialled: bool, address: &Multiaddr) -> Option<Introduced> {
+    pub(super) fn take_handshake(
+        &self,
+        peer: PeerId,
+        dialled: bool,
+        address: &Multiaddr,
+    ) -> Option<Handshake> {
         let key = (peer, dialled, without_peer(address));
-        let mut all = lock(&self.introduced);
+        let mut all = lock(&self.handshake);
         let at = all.iter().rposition(|(other, _)| *other == key)?;
-        all.remove(at).map(|(_, introduced)| introduced)
+        all.remove(at).map(|(_, handshake)| handshake)
     }
 
     /// Reports a refusal if the inbox has room.
-    pub(super) fn refused(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
+    pub(super) fn report_refusal(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
         let happening = Happening::Refused { address: from_multiaddr(address), peer, why };
         // Half of the inbox is reserved for members' events.
         if let Some(events) =
@@ -157,26 +162,26 @@ impl Shared {
     }
 
     /// The listener's side: admits the peer of an encrypted connection, or fails.
-    async fn admit(
+    async fn authenticate_inbound(
         self: Arc<Self>,
         peer: PeerId,
         mut muxer: StreamMuxerBox,
         from: Multiaddr,
     ) -> Result<Muxed, DialFailure> {
         let Some(node) = to_node(&peer) else {
-            self.refused(&from, None, RefusalReason::Malformed);
+            self.report_refusal(&from, None, RefusalReason::Malformed);
             return Err(DialFailure::Denied(RefusalReason::Malformed));
         };
         let full = self.connections.load(Ordering::Relaxed) >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
-            self.pass(&node).await;
+            self.wait_while_cut(&node).await;
             exchange::listen(&mut muxer, node, &*self.admission, self.instance(&node), full).await
         };
         let limit = Duration::from_millis(ADMISSION_MS_MAX);
         let refused = match timeout(limit, exchange).await {
-            Ok(Ok((Outcome::Admitted(introduced), _stream))) => {
-                self.keep(node, (peer, false, without_peer(&from)), introduced);
-                return Ok((peer, Hasty::wrap(muxer)));
+            Ok(Ok((Outcome::Admitted(handshake), _stream))) => {
+                self.store_handshake(node, (peer, false, without_peer(&from)), handshake);
+                return Ok((peer, CloseTimeout::wrap(muxer)));
             }
             Ok(Ok((Outcome::Refused(why), stream))) => {
                 self.linger(muxer, stream);
@@ -186,12 +191,12 @@ impl Shared {
                 self.linger(muxer, stream);
                 return Err(DialFailure::Other("the invite was redeemed".to_owned()));
             }
-            Ok(Ok((Outcome::Stranger(why), _))) => why,
+            Ok(Ok((Outcome::InvalidHello(why), _))) => why,
             Ok(Err(error)) => return Err(error.into()),
             Err(_elapsed) if self.is_cut(&node) => return Err(DialFailure::TimedOut),
             Err(_elapsed) => RefusalReason::TooSlow,
         };
-        self.refused(&from, Some(node), refused);
+        self.report_refusal(&from, Some(node), refused);
         Err(DialFailure::Denied(refused))
     }
 
@@ -205,7 +210,7 @@ impl Shared {
     }
 
     /// The dialler's side.
-    async fn introduce(
+    async fn authenticate_outbound(
         self: Arc<Self>,
         expected: Option<PeerId>,
         peer: PeerId,
@@ -216,9 +221,9 @@ impl Shared {
         let (Some(node), true) = (node, expected.is_none_or(|expected| expected == peer)) else {
             return Err(node.map_or(DialFailure::Denied(RefusalReason::Malformed), DialFailure::WrongPeer));
         };
-        let introduced = exchange::dial(&mut muxer, node, &*self.admission, self.instance(&node)).await?;
-        self.keep(node, (peer, true, without_peer(&to)), introduced);
-        Ok((peer, Hasty::wrap(muxer)))
+        let handshake = exchange::dial(&mut muxer, node, &*self.admission, self.instance(&node)).await?;
+        self.store_handshake(node, (peer, true, without_peer(&to)), handshake);
+        Ok((peer, CloseTimeout::wrap(muxer)))
     }
 }
 
@@ -237,52 +242,60 @@ pub(super) fn connect(
 }
 
 /// The transport that the swarm uses.
-pub(super) struct Door {
+pub(super) struct AuthTransport {
     /// Shared with the dials, which use it when their turn comes. Most never do, and a QUIC dial allocates 3 MB at once.
-    bare: Arc<Mutex<Boxed<Muxed>>>,
+    base: Arc<Mutex<Boxed<Muxed>>>,
     shared: Arc<Shared>,
 }
 
-impl Door {
-    pub(super) fn new(bare: Boxed<Muxed>, shared: Arc<Shared>) -> Self {
-        Door { bare: Arc::new(Mutex::new(bare)), shared }
+impl AuthTransport {
+    pub(super) fn new(base: Boxed<Muxed>, shared: Arc<Shared>) -> Self {
+        AuthTransport { base: Arc::new(Mutex::new(base)), shared }
     }
 }
 
-impl Transport for Door {
+impl Transport for AuthTransport {
     type Output = Muxed;
-    type Error = DoorError;
-    type ListenerUpgrade = BoxFuture<'static, Result<Muxed, DoorError>>;
-    type Dial = BoxFuture<'static, Result<Muxed, DoorError>>;
+    type Error = AuthTransportError;
+    type ListenerUpgrade = BoxFuture<'static, Result<Muxed, AuthTransportError>>;
+    type Dial = BoxFuture<'static, Result<Muxed, AuthTransportError>>;
 
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<DoorError>> {
-        lock(&self.bare).listen_on(id, addr).map_err(|error| error.map(DoorError::Listen))
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        addr: Multiaddr,
+    ) -> Result<(), TransportError<AuthTransportError>> {
+        lock(&self.base).listen_on(id, addr).map_err(|error| error.map(AuthTransportError::Listen))
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        lock(&self.bare).remove_listener(id)
+        lock(&self.base).remove_listener(id)
     }
 
-    fn dial(&mut self, addr: Multiaddr, mut opts: DialOpts) -> Result<Self::Dial, TransportError<DoorError>> {
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        mut opts: DialOpts,
+    ) -> Result<Self::Dial, TransportError<AuthTransportError>> {
         // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always takes a new one: two dials between
         // the same ports would be one connection with two diallers and no listener.
         let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
         opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
-        let bare = Arc::downgrade(&self.bare);
-        let turn = self.shared.plans.turn(&addr);
+        let base = Arc::downgrade(&self.base);
+        let slot = self.shared.dial_plans.take(&addr);
         let shared = self.shared.clone();
         Ok(async move {
             let expected = peer_of(&addr);
             let attempt = async {
                 if let Some(peer) = expected.as_ref().and_then(to_node) {
-                    shared.pass(&peer).await;
+                    shared.wait_while_cut(&peer).await;
                 }
-                let (peer, muxer) = connect(&bare, addr.clone(), opts)?.await?;
-                shared.introduce(expected, peer, muxer, addr).await
+                let (peer, muxer) = connect(&base, addr.clone(), opts)?.await?;
+                shared.authenticate_outbound(expected, peer, muxer, addr).await
             };
             let limit = Duration::from_millis(DIAL_MS_MAX);
             let attempt = async { timeout(limit, attempt).await.unwrap_or(Err(DialFailure::TimedOut)) };
-            Ok(Turn::take(turn, attempt).await?)
+            Ok(DialSlot::run(slot, attempt).await?)
         }
         .boxed())
     }
@@ -290,27 +303,27 @@ impl Transport for Door {
     fn poll(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<TransportEvent<Self::ListenerUpgrade, DoorError>> {
-        let event = std::task::ready!(Pin::new(&mut *lock(&self.bare)).poll(cx));
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, AuthTransportError>> {
+        let event = std::task::ready!(Pin::new(&mut *lock(&self.base)).poll(cx));
         Poll::Ready(match event {
             TransportEvent::Incoming { listener_id, upgrade, local_addr, send_back_addr } => {
                 let (shared, from) = (self.shared.clone(), send_back_addr.clone());
                 let ticket = shared.queue.enter();
                 let upgrade = async move {
                     let Some(mut ticket) = ticket else {
-                        shared.refused(&from, None, RefusalReason::Busy);
+                        shared.report_refusal(&from, None, RefusalReason::Busy);
                         return Err(DialFailure::Denied(RefusalReason::Busy).into());
                     };
-                    let entering = async {
+                    let authenticate = async {
                         let (peer, muxer) = timeout(Duration::from_millis(HANDSHAKE_MS_MAX), upgrade)
                             .await
                             .map_err(|_| DialFailure::TimedOut)??;
-                        shared.clone().admit(peer, muxer, from.clone()).await
+                        shared.clone().authenticate_inbound(peer, muxer, from.clone()).await
                     };
                     tokio::select! {
-                        entered = entering => Ok(entered?),
+                        result = authenticate => Ok(result?),
                         _ = &mut ticket => {
-                            shared.refused(&from, None, RefusalReason::TooSlow);
+                            shared.report_refusal(&from, None, RefusalReason::TooSlow);
                             Err(DialFailure::Denied(RefusalReason::TooSlow).into())
                         }
                     }
@@ -320,7 +333,7 @@ impl Transport for Door {
             }
             other => other
                 .map_upgrade(|_| unreachable!("incoming connections are matched above"))
-                .map_err(DoorError::Listen),
+                .map_err(AuthTransportError::Listen),
         })
     }
 }

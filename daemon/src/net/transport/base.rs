@@ -25,22 +25,28 @@ pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, Net
 }
 
 /// TCP and QUIC with encryption and multiplexing, but without admission.
-pub(super) fn bare(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
+pub(super) fn base_transport(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
     // Yamux counts the substreams of both ends together, QUIC those of each.
     tcp_and_quic(keypair, STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX, STREAMS_MAX + CIRCUITS_PER_QUIC_MAX)
 }
 
-/// [`bare`] with another limit on substreams.
-pub(crate) fn bare_within(keypair: &Keypair, streams_max: usize) -> Result<Boxed<Muxed>, NetworkError> {
+/// [`base_transport`] with another limit on substreams.
+pub(crate) fn transport_with_stream_limit(
+    keypair: &Keypair,
+    streams_max: usize,
+) -> Result<Boxed<Muxed>, NetworkError> {
     tcp_and_quic(keypair, streams_max, streams_max)
 }
 
-/// [`bare`] and circuits.
-pub(super) fn bare_with(keypair: &Keypair, circuits: Circuits) -> Result<Boxed<Muxed>, NetworkError> {
+/// [`base_transport`] and circuits.
+pub(super) fn transport_with_circuits(
+    keypair: &Keypair,
+    circuits: Circuits,
+) -> Result<Boxed<Muxed>, NetworkError> {
     let circuits = secure(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
     Ok(circuits
-        .map_err(Visible)
-        .or_transport(bare(keypair)?.map_err(Visible))
+        .map_err(AsSource)
+        .or_transport(base_transport(keypair)?.map_err(AsSource))
         .map(|either, _| either.into_inner())
         .boxed())
 }
@@ -58,7 +64,7 @@ where
     let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(streams_max);
-    Ok(streams.map_err(Visible).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
+    Ok(streams.map_err(AsSource).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
 }
 
 fn tcp_and_quic(
@@ -68,7 +74,7 @@ fn tcp_and_quic(
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
     let tcp = SmallSegments::new(tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)));
-    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(Visible);
+    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(AsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
     config.max_idle_timeout = QUIC_IDLE_MS_MAX;
@@ -77,7 +83,7 @@ fn tcp_and_quic(
     config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
     config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
     let quic = quic::tokio::Transport::new(config)
-        .map_err(|error| Visible(quic_io(error)))
+        .map_err(|error| AsSource(quic_io(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
@@ -94,15 +100,15 @@ fn quic_io(error: quic::Error) -> io::Error {
 
 /// An I/O error that is its own source. libp2p's `Either` only exposes the source of the error that it holds.
 #[derive(Debug)]
-struct Visible(io::Error);
+struct AsSource(io::Error);
 
-impl fmt::Display for Visible {
+impl fmt::Display for AsSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl Error for Visible {
+impl Error for AsSource {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         Some(&self.0)
     }

@@ -26,15 +26,15 @@ pub(super) struct ClockReading {
 }
 
 impl ClockReading {
-    /// Their clock read `theirs` at some time between `asked` and `answered` by ours.
-    pub(super) fn between(asked: WallTime, theirs: WallTime, answered: WallTime) -> Self {
-        let took = answered.unix_ms().saturating_sub(asked.unix_ms());
-        let middle = asked.plus_ms(took / 2);
-        ClockReading { ahead_ms: ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: answered }
+    /// Their clock read `theirs` at some time between `sent` and `received` by ours.
+    pub(super) fn round_trip(sent: WallTime, theirs: WallTime, received: WallTime) -> Self {
+        let took = received.unix_ms().saturating_sub(sent.unix_ms());
+        let middle = sent.plus_ms(took / 2);
+        ClockReading { ahead_ms: ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: received }
     }
 
     /// A message with their clock's time `theirs` arrived at `now`.
-    pub(super) fn heard(theirs: WallTime, now: WallTime) -> Self {
+    pub(super) fn one_way(theirs: WallTime, now: WallTime) -> Self {
         ClockReading { ahead_ms: ahead(theirs, now), error_ms: None, at: now }
     }
 }
@@ -61,27 +61,29 @@ pub struct Difference {
 pub struct Clocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
 impl Clocks {
-    /// Stores a reading taken at `met`.
-    pub(super) fn note(&self, peer: NodeId, reading: ClockReading, met: Moment) {
+    /// Stores a reading taken at `taken_at`.
+    pub(super) fn insert(&self, peer: NodeId, reading: ClockReading, taken_at: Moment) {
         let mut all = lock(&self.0);
         if all.len() >= CONNECTIONS_MAX && !all.contains_key(&peer) {
-            let oldest = all.iter().min_by_key(|(_, (_, met))| *met).map(|(peer, _)| *peer);
+            let oldest = all.iter().min_by_key(|(_, (_, taken_at))| *taken_at).map(|(peer, _)| *peer);
             oldest.and_then(|peer| all.remove(&peer));
         }
         // Two simultaneous connections are common. Of their readings the one with a known error is kept.
         let keep = all.get(&peer).is_some_and(|(old, then)| {
-            old.error_ms.is_some() && reading.error_ms.is_none() && met.since(*then) < SAME_MEETING
+            old.error_ms.is_some()
+                && reading.error_ms.is_none()
+                && taken_at.since(*then) < SIMULTANEOUS_WINDOW
         });
         if !keep {
-            all.insert(peer, (reading, met));
+            all.insert(peer, (reading, taken_at));
         }
     }
 
     /// The differences at `now`, when our wall clock reads `wall`. They take into account that our clock may have been set since
     /// the reading.
     pub fn differences(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, Difference> {
-        let difference = |(reading, met): &(ClockReading, Moment)| {
-            let age = now.since(*met);
+        let difference = |(reading, taken_at): &(ClockReading, Moment)| {
+            let age = now.since(*taken_at);
             let expected = reading.at.plus_ms(age.as_millis() as u64);
             let ahead_ms = reading.ahead_ms.saturating_add(ahead(expected, wall));
             Difference { ahead_ms, error_ms: reading.error_ms, age }
@@ -91,7 +93,7 @@ impl Clocks {
 }
 
 /// Readings within this time belong to one pair of simultaneous connections.
-const SAME_MEETING: Duration = Duration::from_secs(10);
+const SIMULTANEOUS_WINDOW: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -102,35 +104,35 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_compared_with_the_middle_of_question_and_answer() {
-        let reading = ClockReading::between(at(1_000), at(8_020), at(1_040));
+    fn a_reading_uses_the_midpoint_of_the_round_trip() {
+        let reading = ClockReading::round_trip(at(1_000), at(8_020), at(1_040));
         assert_eq!((reading.ahead_ms, reading.error_ms), (7_000, Some(20)));
-        assert_eq!(ClockReading::between(at(1_000), at(500), at(1_000)).ahead_ms, -500);
-        assert_eq!(ClockReading::heard(at(1_000), at(3_000)).ahead_ms, -2_000);
-        let absurd = ClockReading::between(at(5), at(u64::MAX), at(4));
+        assert_eq!(ClockReading::round_trip(at(1_000), at(500), at(1_000)).ahead_ms, -500);
+        assert_eq!(ClockReading::one_way(at(1_000), at(3_000)).ahead_ms, -2_000);
+        let absurd = ClockReading::round_trip(at(5), at(u64::MAX), at(4));
         assert_eq!((absurd.ahead_ms, absurd.error_ms), (i64::MAX, Some(0)));
     }
 
     #[test]
-    fn the_better_reading_of_a_meeting_stays_and_the_number_is_bounded() {
+    fn the_more_precise_reading_is_kept_and_readings_are_bounded() {
         let clocks = Clocks::default();
         let peer = |n: usize| {
             let mut bytes = [0; 32];
             bytes[..8].copy_from_slice(&n.to_be_bytes());
             NodeId::from_bytes(bytes)
         };
-        let met = Moment::from_millis;
-        let ahead = |now, wall| clocks.differences(met(now), at(wall)).get(&peer(0)).map(|d| d.ahead_ms);
-        clocks.note(peer(0), ClockReading::between(at(1_000), at(9_000), at(1_000)), met(5_000));
-        clocks.note(peer(0), ClockReading::heard(at(1_000), at(1_100)), met(5_100));
+        let taken_at = Moment::from_millis;
+        let ahead = |now, wall| clocks.differences(taken_at(now), at(wall)).get(&peer(0)).map(|d| d.ahead_ms);
+        clocks.insert(peer(0), ClockReading::round_trip(at(1_000), at(9_000), at(1_000)), taken_at(5_000));
+        clocks.insert(peer(0), ClockReading::one_way(at(1_000), at(1_100)), taken_at(5_100));
         assert_eq!(ahead(6_000, 2_000), Some(8_000));
         assert_eq!(ahead(6_000, 10_000), Some(0), "ours was set since");
-        clocks.note(peer(0), ClockReading::heard(at(60_000), at(60_000)), met(70_000));
+        clocks.insert(peer(0), ClockReading::one_way(at(60_000), at(60_000)), taken_at(70_000));
         assert_eq!(ahead(70_000, 60_000), Some(0));
         for n in 1..2 * CONNECTIONS_MAX {
-            clocks.note(peer(n), ClockReading::heard(at(0), at(70_000)), met(70_000 + n as u64));
+            clocks.insert(peer(n), ClockReading::one_way(at(0), at(70_000)), taken_at(70_000 + n as u64));
         }
-        assert_eq!(clocks.differences(met(0), at(0)).len(), CONNECTIONS_MAX);
+        assert_eq!(clocks.differences(taken_at(0), at(0)).len(), CONNECTIONS_MAX);
         assert_eq!(ahead(0, 0), None, "the oldest goes");
     }
 }

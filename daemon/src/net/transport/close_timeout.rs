@@ -3,7 +3,7 @@
 //! Yamux writes all pending data before it closes. On a TCP connection whose other end is gone, this blocks until the kernel
 //! gives up, minutes later. The driver must learn of the end long before.
 
-use super::LEAVE_MS_MAX;
+use super::CLOSE_MS_MAX;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox};
 use std::future::Future;
 use std::io;
@@ -13,18 +13,18 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 /// The connection, and its deadline once it is closing.
-pub(super) struct Hasty {
+pub(super) struct CloseTimeout {
     inner: StreamMuxerBox,
     closing: Option<Pin<Box<Sleep>>>,
 }
 
-impl Hasty {
+impl CloseTimeout {
     pub(super) fn wrap(inner: StreamMuxerBox) -> StreamMuxerBox {
-        StreamMuxerBox::new(Hasty { inner, closing: None })
+        StreamMuxerBox::new(CloseTimeout { inner, closing: None })
     }
 }
 
-impl StreamMuxer for Hasty {
+impl StreamMuxer for CloseTimeout {
     type Substream = SubstreamBox;
     type Error = io::Error;
 
@@ -41,7 +41,7 @@ impl StreamMuxer for Hasty {
             return Poll::Ready(result);
         }
         let closing =
-            self.closing.get_or_insert_with(|| Box::pin(sleep(Duration::from_millis(LEAVE_MS_MAX))));
+            self.closing.get_or_insert_with(|| Box::pin(sleep(Duration::from_millis(CLOSE_MS_MAX))));
         closing.as_mut().poll(cx).map(Ok)
     }
 
@@ -78,11 +78,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stuck_connection_closes_all_the_same() {
-        let mut muxer = Hasty::wrap(StreamMuxerBox::new(Stuck));
-        let begun = Instant::now();
+    async fn a_stuck_connection_closes_after_the_timeout() {
+        let mut muxer = CloseTimeout::wrap(StreamMuxerBox::new(Stuck));
+        let start_time = Instant::now();
         let closing = poll_fn(|cx| muxer.poll_close_unpin(cx));
         timeout(Duration::from_secs(60), closing).await.expect("it closes").unwrap();
-        assert!(begun.elapsed() >= Duration::from_millis(LEAVE_MS_MAX));
+        assert!(start_time.elapsed() >= Duration::from_millis(CLOSE_MS_MAX));
     }
 }

@@ -1,7 +1,7 @@
 //! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues of outgoing frames
 //! and a few flags. With it the driver hands frames to the connection's task directly, without the swarm.
 
-use super::relay_stream::{Leg, LegKind};
+use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::{DisconnectReason, SendError};
 use chinwag_base::{Lane, NodeId};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 
 /// Whether a connection is being closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Leaving {
+pub(super) enum CloseMode {
     /// It stays open.
-    No,
+    Open,
     /// Another connection to the same peer replaces it. It closes after a moment, when both ends know the other one.
     Retired,
     /// It closes as soon as all queued frames and a goodbye are written.
@@ -23,27 +23,27 @@ pub(super) enum Leaving {
 }
 
 /// A leg to open, and the task that waits for it.
-pub(super) type LegRequest = (LegKind, oneshot::Sender<Leg>);
+pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
 
 /// The shared part of a connection.
 pub(super) struct Connection {
     /// At most one for each circuit that is being dialled or relayed.
-    legs: Mutex<Vec<LegRequest>>,
-    leaving: Mutex<Leaving>,
+    relay_streams: Mutex<Vec<RelayStreamRequest>>,
+    close_mode: Mutex<CloseMode>,
     /// Set once all lanes are open.
     peer: OnceLock<Arc<Peer>>,
     /// Why it ended, if the task knows more than the transport.
-    verdict: Mutex<Option<DisconnectReason>>,
+    close_reason: Mutex<Option<DisconnectReason>>,
     task: AtomicWaker,
 }
 
 impl Connection {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Connection {
-            legs: Mutex::default(),
-            leaving: Mutex::new(Leaving::No),
+            relay_streams: Mutex::default(),
+            close_mode: Mutex::new(CloseMode::Open),
             peer: OnceLock::new(),
-            verdict: Mutex::new(None),
+            close_reason: Mutex::new(None),
             task: AtomicWaker::new(),
         })
     }
@@ -56,37 +56,37 @@ impl Connection {
     }
 
     /// The next leg to open.
-    pub(super) fn pop_leg(&self) -> Option<LegRequest> {
-        lock(&self.legs).pop()
+    pub(super) fn pop_relay_request(&self) -> Option<RelayStreamRequest> {
+        lock(&self.relay_streams).pop()
     }
 
-    pub(super) fn leave(&self, how: Leaving) {
-        let mut leaving = lock(&self.leaving);
-        *leaving = how.max(*leaving);
-        drop(leaving);
+    pub(super) fn close(&self, how: CloseMode) {
+        let mut close_mode = lock(&self.close_mode);
+        *close_mode = how.max(*close_mode);
+        drop(close_mode);
         self.task.wake();
     }
 
-    pub(super) fn leaving(&self) -> Leaving {
-        *lock(&self.leaving)
+    pub(super) fn close_mode(&self) -> CloseMode {
+        *lock(&self.close_mode)
     }
 
     /// Sets the verdict, unless there is one.
-    pub(super) fn judge(&self, reason: DisconnectReason) {
-        lock(&self.verdict).get_or_insert(reason);
+    pub(super) fn set_close_reason(&self, reason: DisconnectReason) {
+        lock(&self.close_reason).get_or_insert(reason);
     }
 
-    pub(super) fn verdict(&self) -> Option<DisconnectReason> {
-        lock(&self.verdict).clone()
+    pub(super) fn close_reason(&self) -> Option<DisconnectReason> {
+        lock(&self.close_reason).clone()
     }
 
-    pub(super) fn belong_to(&self, peer: Arc<Peer>) {
+    pub(super) fn attach(&self, peer: Arc<Peer>) {
         let _already = self.peer.set(peer);
         self.task.wake();
     }
 
     /// The peer, once the driver has received its `Connected` and expects frames.
-    pub(super) fn reading_for(&self) -> Option<&Arc<Peer>> {
+    pub(super) fn active_peer(&self) -> Option<&Arc<Peer>> {
         self.peer.get().filter(|peer| peer.active.load(Ordering::Acquire))
     }
 
@@ -151,26 +151,26 @@ impl Peer {
     }
 
     pub(super) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {
-        self.used().ok_or(SendError::NotConnected)?;
+        self.active_connection().ok_or(SendError::NotConnected)?;
         lock(&self.queues).push(lane, slot, frame).map_err(|BulkFull| SendError::BulkFull)?;
         self.wake();
         Ok(())
     }
 
     /// Opens a leg on the connection in use. The receiver fails if that is relayed itself, or has too many.
-    pub(super) fn open_leg(&self, kind: LegKind) -> Option<oneshot::Receiver<Leg>> {
-        let connection = self.used()?;
-        let (sender, leg) = oneshot::channel();
-        lock(&connection.legs).push((kind, sender));
+    pub(super) fn open_relay_stream(&self, kind: RelayStreamKind) -> Option<oneshot::Receiver<RelayStream>> {
+        let connection = self.active_connection()?;
+        let (sender, stream) = oneshot::channel();
+        lock(&connection.relay_streams).push((kind, sender));
         connection.task.wake();
-        Some(leg)
+        Some(stream)
     }
 
-    fn used(&self) -> Option<Arc<Connection>> {
-        lock(&self.connections).first().filter(|used| used.leaving() != Leaving::Now).cloned()
+    fn active_connection(&self) -> Option<Arc<Connection>> {
+        lock(&self.connections).first().filter(|used| used.close_mode() != CloseMode::Now).cloned()
     }
 
-    pub(super) fn leave(&self) {
-        lock(&self.connections).iter().for_each(|connection| connection.leave(Leaving::Now));
+    pub(super) fn close(&self) {
+        lock(&self.connections).iter().for_each(|connection| connection.close(CloseMode::Now));
     }
 }

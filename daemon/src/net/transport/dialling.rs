@@ -6,7 +6,7 @@
 //! cut off, QUIC at the same IP address is not waited for: the process is gone, or has no room.
 
 use super::address::{from_multiaddr, to_node, without_peer};
-use super::auth::DoorError;
+use super::auth::AuthTransportError;
 use super::{DIAL_STAGGER_MS, DialFailure};
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network, Transport};
@@ -28,7 +28,7 @@ const LOOPBACK_STAGGER_MS: u64 = 2_000;
 
 /// The addresses in the order in which to try them, without `own` ones, repetitions, and those to which nothing can
 /// connect. Loopback comes last for a peer that seems to be on another machine.
-pub(super) fn in_order(addresses: &[Address], own: &[Address]) -> Vec<Address> {
+pub(super) fn dial_order(addresses: &[Address], own: &[Address]) -> Vec<Address> {
     let mut order: Vec<Address> = Vec::new();
     for address in addresses {
         if !own.contains(address) && !order.contains(address) && address.is_usable() {
@@ -50,7 +50,7 @@ pub(super) fn in_order(addresses: &[Address], own: &[Address]) -> Vec<Address> {
 /// The most informative failure of a dial. Failures on *this* machine (its loopback and its bridges: `own` are our
 /// addresses) mean nothing for a peer that also has addresses elsewhere. If one address refused and another was silent, the
 /// result is silence: a refusal counts as proof of death, and an old address may belong to another machine today.
-pub(super) fn most_telling(failures: &[(Option<Address>, DialFailure)], own: &[Address]) -> DialFailure {
+pub(super) fn most_informative(failures: &[(Option<Address>, DialFailure)], own: &[Address]) -> DialFailure {
     let is_here = |address: &Address| {
         address.is_loopback() || own.iter().any(|own| own.socket.ip() == address.socket.ip())
     };
@@ -79,7 +79,7 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
                 .iter()
                 .map(|(address, error)| (from_multiaddr(address), failure_of_transport(error)))
                 .collect();
-            most_telling(&failures, own)
+            most_informative(&failures, own)
         }
         DialError::WrongPeerId { obtained, .. } => {
             to_node(obtained).map_or_else(|| DialFailure::Other(error.to_string()), DialFailure::WrongPeer)
@@ -92,8 +92,8 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
 fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
     match error {
         TransportError::Other(error) => {
-            match error.get_ref().and_then(|inner| inner.downcast_ref::<DoorError>()) {
-                Some(DoorError::Failed(failure)) => failure.clone(),
+            match error.get_ref().and_then(|inner| inner.downcast_ref::<AuthTransportError>()) {
+                Some(AuthTransportError::Failed(failure)) => failure.clone(),
                 _ => DialFailure::Other(error.to_string()),
             }
         }
@@ -105,68 +105,68 @@ fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
 
 /// Shared by the attempts of one dial.
 #[derive(Default, Clone)]
-struct Progress {
+struct DialProgress {
     failed: usize,
     /// The IP addresses at which TCP was refused or cut off, and how.
-    gone: Vec<(IpAddr, DialFailure)>,
+    tcp_failures: Vec<(IpAddr, DialFailure)>,
 }
 
 /// The place of one address in its dial.
-pub(super) struct Turn {
+pub(super) struct DialSlot {
     rank: usize,
     /// Whether the first address of the dial is TCP on loopback.
     follows_loopback: bool,
     address: Address,
-    progress: Arc<watch::Sender<Progress>>,
+    progress: Arc<watch::Sender<DialProgress>>,
 }
 
 /// The dials under way, by the address that the swarm will ask the transport for.
 #[derive(Default)]
-pub(super) struct Plans {
-    turns: Mutex<BTreeMap<(PeerId, Multiaddr), Turn>>,
+pub(super) struct DialPlans {
+    slots: Mutex<BTreeMap<(PeerId, Multiaddr), DialSlot>>,
 }
 
-impl Plans {
+impl DialPlans {
     /// Before the swarm is told to dial: these addresses in this order.
-    pub(super) fn announce(&self, peer: PeerId, order: &[Multiaddr]) {
-        let progress = Arc::new(watch::Sender::new(Progress::default()));
+    pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr]) {
+        let progress = Arc::new(watch::Sender::new(DialProgress::default()));
         let first = order.first().and_then(from_multiaddr);
         let follows_loopback =
             first.is_some_and(|first| first.is_loopback() && first.transport == Transport::Tcp);
-        let mut turns = lock(&self.turns);
+        let mut slots = lock(&self.slots);
         for (rank, multiaddr) in order.iter().enumerate() {
             if let Some(address) = from_multiaddr(multiaddr) {
-                let turn = Turn { rank, follows_loopback, address, progress: progress.clone() };
-                turns.insert((peer, multiaddr.clone()), turn);
+                let slot = DialSlot { rank, follows_loopback, address, progress: progress.clone() };
+                slots.insert((peer, multiaddr.clone()), slot);
             }
         }
     }
 
     /// The transport takes each turn as the swarm dials, at once; nothing stays behind.
-    pub(super) fn turn(&self, multiaddr: &Multiaddr) -> Option<Turn> {
+    pub(super) fn take(&self, multiaddr: &Multiaddr) -> Option<DialSlot> {
         let peer = super::address::peer_of(multiaddr)?;
-        lock(&self.turns).remove(&(peer, without_peer(multiaddr)))
+        lock(&self.slots).remove(&(peer, without_peer(multiaddr)))
     }
 }
 
-impl Turn {
+impl DialSlot {
     /// Waits for this address's turn and runs the attempt.
-    pub(super) async fn take<T>(
-        turn: Option<Turn>,
+    pub(super) async fn run<T>(
+        slot: Option<DialSlot>,
         attempt: impl Future<Output = Result<T, DialFailure>>,
     ) -> Result<T, DialFailure> {
-        let Some(turn) = turn else { return attempt.await };
+        let Some(slot) = slot else { return attempt.await };
         let result = tokio::select! {
             // First, so that an attempt that would be in vain is not begun.
             biased;
-            failure = turn.in_vain() => Err(failure),
-            result = async { turn.wait().await; attempt.await } => result,
+            failure = slot.tcp_failure() => Err(failure),
+            result = async { slot.wait().await; attempt.await } => result,
         };
         if let Err(failure) = &result {
-            turn.progress.send_modify(|progress| {
+            slot.progress.send_modify(|progress| {
                 progress.failed += 1;
-                if turn.address.transport == Transport::Tcp && *failure != DialFailure::TimedOut {
-                    progress.gone.push((turn.address.socket.ip(), failure.clone()));
+                if slot.address.transport == Transport::Tcp && *failure != DialFailure::TimedOut {
+                    progress.tcp_failures.push((slot.address.socket.ip(), failure.clone()));
                 }
             });
         }
@@ -186,13 +186,13 @@ impl Turn {
     }
 
     /// Waits until TCP at the same IP address has failed at once, and returns that failure.
-    async fn in_vain(&self) -> DialFailure {
+    async fn tcp_failure(&self) -> DialFailure {
         if self.address.transport == Transport::Tcp {
             return std::future::pending().await;
         }
         let ip = self.address.socket.ip();
-        let of = |progress: &Progress| {
-            progress.gone.iter().find(|(gone, _)| *gone == ip).map(|(_, how)| how.clone())
+        let of = |progress: &DialProgress| {
+            progress.tcp_failures.iter().find(|(failed, _)| *failed == ip).map(|(_, how)| how.clone())
         };
         let mut progress = self.progress.subscribe();
         let known = progress
@@ -221,68 +221,69 @@ mod tests {
         let [near_tcp, near_quic] = ["/ip4/10.0.0.1/tcp/1", "/ip4/10.0.0.1/udp/1/quic-v1"].map(address);
         let own = address("/ip4/10.0.0.2/tcp/1");
         assert_eq!(
-            in_order(&[far_tcp, near_quic, own, far_quic, near_tcp, near_tcp], &[own]),
+            dial_order(&[far_tcp, near_quic, own, far_quic, near_tcp, near_tcp], &[own]),
             [near_tcp, far_quic, far_tcp, near_quic]
         );
     }
 
     #[test]
-    fn the_network_that_both_are_on_is_tried_before_bridges_and_loopback() {
+    fn a_shared_network_is_tried_before_bridges_and_loopback() {
         let own = ["/ip4/127.0.0.1/tcp/7", "/ip4/172.17.0.1/tcp/7", "/ip4/192.168.1.7/tcp/7"].map(address);
         let [lo, bridge, lan] =
             ["/ip4/127.0.0.1/tcp/1", "/ip4/172.17.0.1/tcp/1", "/ip4/192.168.1.20/tcp/1"].map(address);
-        assert_eq!(in_order(&[lo, bridge, lan], &own), [lan, bridge, lo]);
+        assert_eq!(dial_order(&[lo, bridge, lan], &own), [lan, bridge, lo]);
         let same_machine = address("/ip4/192.168.1.7/tcp/1");
-        assert_eq!(in_order(&[same_machine, lo], &own), [lo, same_machine]);
+        assert_eq!(dial_order(&[same_machine, lo], &own), [lo, same_machine]);
     }
 
     #[test]
-    fn our_own_loopback_does_not_speak_for_a_peer_elsewhere() {
+    fn local_dial_failures_are_ignored_for_a_remote_peer() {
         let here = Some(address("/ip4/127.0.0.1/tcp/1"));
         let there = Some(address("/ip4/10.0.0.1/tcp/1"));
-        assert_eq!(most_telling(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
+        assert_eq!(most_informative(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
         let both = [(here, DialFailure::Refused), (there, DialFailure::TimedOut)];
-        assert_eq!(most_telling(&both, &[]), DialFailure::TimedOut);
+        assert_eq!(most_informative(&both, &[]), DialFailure::TimedOut);
         let denied = DialFailure::Denied(super::super::admission::RefusalReason::Expired);
-        assert_eq!(most_telling(&[(there, DialFailure::Refused), (here, denied.clone())], &[]), denied);
+        assert_eq!(most_informative(&[(there, DialFailure::Refused), (here, denied.clone())], &[]), denied);
         let old = Some(address("/ip4/10.0.0.9/tcp/1"));
         let silent = [(old, DialFailure::Refused), (there, DialFailure::TimedOut)];
         assert_eq!(
-            most_telling(&silent, &[]),
+            most_informative(&silent, &[]),
             DialFailure::TimedOut,
             "a stalled peer is not proved dead by another host"
         );
         let bridge = [address("/ip4/10.0.0.9/tcp/7")];
         let ours = [(old, DialFailure::Refused), (there, DialFailure::Reset)];
-        assert_eq!(most_telling(&ours, &bridge), DialFailure::Reset, "our own bridge proves nothing");
-        assert_eq!(most_telling(&[], &[]), DialFailure::NoAddress);
+        assert_eq!(most_informative(&ours, &bridge), DialFailure::Reset, "our own bridge proves nothing");
+        assert_eq!(most_informative(&[], &[]), DialFailure::NoAddress);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_handshake_gets_more_time_on_loopback() {
         for (ip, ms) in [("127.0.0.1", LOOPBACK_STAGGER_MS), ("192.168.1.2", DIAL_STAGGER_MS)] {
-            let (plans, peer, begun) = (Plans::default(), PeerId::random(), tokio::time::Instant::now());
+            let (dial_plans, peer, start_time) =
+                (DialPlans::default(), PeerId::random(), tokio::time::Instant::now());
             let order = ["tcp/1", "udp/1/quic-v1"]
                 .map(|rest| format!("/ip4/{ip}/{rest}").parse::<Multiaddr>().unwrap());
-            plans.announce(peer, &order);
-            plans.turn(&order[1].clone().with_p2p(peer).unwrap()).unwrap().wait().await;
-            assert_eq!(begun.elapsed(), Duration::from_millis(ms));
+            dial_plans.register(peer, &order);
+            dial_plans.take(&order[1].clone().with_p2p(peer).unwrap()).unwrap().wait().await;
+            assert_eq!(start_time.elapsed(), Duration::from_millis(ms));
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn quic_is_not_waited_for_where_tcp_was_refused() {
-        let plans = Plans::default();
+    async fn a_tcp_refusal_cancels_the_quic_dial_to_the_same_ip() {
+        let dial_plans = DialPlans::default();
         let peer = PeerId::random();
         let texts = ["/ip4/127.0.0.1/tcp/1", "/ip4/127.0.0.1/udp/1/quic-v1", "/ip4/127.0.0.2/udp/1/quic-v1"];
         let order: Vec<Multiaddr> = texts.iter().map(|text| text.parse().unwrap()).collect();
-        plans.announce(peer, &order);
-        let turns = order.iter().map(|multiaddr| {
-            let turn = plans.turn(&multiaddr.clone().with_p2p(peer).unwrap()).unwrap();
-            let tcp = turn.address.transport == Transport::Tcp;
-            Turn::take(Some(turn), async move { if tcp { Err(DialFailure::Refused) } else { Ok(()) } })
+        dial_plans.register(peer, &order);
+        let slots = order.iter().map(|multiaddr| {
+            let slot = dial_plans.take(&multiaddr.clone().with_p2p(peer).unwrap()).unwrap();
+            let tcp = slot.address.transport == Transport::Tcp;
+            DialSlot::run(Some(slot), async move { if tcp { Err(DialFailure::Refused) } else { Ok(()) } })
         });
         let refused = Err(DialFailure::Refused);
-        assert_eq!(futures::future::join_all(turns).await, [refused.clone(), refused, Ok(())]);
+        assert_eq!(futures::future::join_all(slots).await, [refused.clone(), refused, Ok(())]);
     }
 }

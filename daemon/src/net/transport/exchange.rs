@@ -54,7 +54,7 @@ pub(super) enum Answer {
 
 /// A peer as known after the exchange.
 #[derive(Debug, Clone)]
-pub(super) struct Introduced {
+pub(super) struct Handshake {
     pub(super) grant: Box<Grant>,
     pub(super) instance: u64,
     /// The instance that this end has sent.
@@ -66,13 +66,13 @@ pub(super) struct Introduced {
 /// How the listener's side of an exchange ended.
 pub(super) enum Outcome {
     /// The connection goes to the swarm.
-    Admitted(Introduced),
+    Admitted(Handshake),
     /// A joiner received its grant. The connection is not needed any more.
     Issued,
     /// A refusal was sent.
     Refused(RefusalReason),
     /// The peer sent no valid message and got no answer.
-    Stranger(RefusalReason),
+    InvalidHello(RefusalReason),
 }
 
 /// The highest protocol version that a peer and this node support.
@@ -182,7 +182,7 @@ async fn stream(
 }
 
 /// Sends `hello` and returns the answer. Only its version is checked.
-pub(super) async fn introduce(
+pub(super) async fn send_hello(
     muxer: &mut StreamMuxerBox,
     hello: &Hello,
 ) -> Result<(u64, WallTime, Box<Grant>, Option<Box<Issued>>), DialFailure> {
@@ -209,16 +209,16 @@ pub(super) async fn dial(
     peer: NodeId,
     admission: &dyn Admission,
     instance: u64,
-) -> Result<Introduced, DialFailure> {
+) -> Result<Handshake, DialFailure> {
     let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
-    let asked = admission.now();
-    hello.wall = Some(asked);
+    let sent = admission.now();
+    hello.wall = Some(sent);
     let own_instance = instance;
-    let (instance, theirs, grant, _) = introduce(muxer, &hello).await?;
-    let clock = Some(ClockReading::between(asked, theirs, admission.now()));
+    let (instance, theirs, grant, _) = send_hello(muxer, &hello).await?;
+    let clock = Some(ClockReading::round_trip(sent, theirs, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
     match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant) => Ok(Introduced { grant, instance, own_instance, clock }),
+        Admitted::Member(grant) => Ok(Handshake { grant, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -235,7 +235,7 @@ pub(super) async fn listen(
     let outcome = drive(muxer, async {
         let hello = match read::<Hello>(&mut stream).await? {
             Ok(hello) => hello,
-            Err(Undecodable::Malformed) => return Ok(Outcome::Stranger(RefusalReason::Malformed)),
+            Err(Undecodable::Malformed) => return Ok(Outcome::InvalidHello(RefusalReason::Malformed)),
             Err(Undecodable::Newer) => return refuse(&mut stream, our_versions(), our_versions()).await,
         };
         if common_version(hello.version_min, hello.version_max).is_none() {
@@ -269,14 +269,14 @@ fn our_versions() -> RefusalReason {
     RefusalReason::Version { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION }
 }
 
-/// Sends `told` and returns `kept`: after a version mismatch each side reports the *other* one's versions.
+/// Sends `sent` and returns `reported`: after a version mismatch each side reports the *other* one's versions.
 async fn refuse(
     stream: &mut (impl AsyncWrite + Unpin),
-    told: RefusalReason,
-    kept: RefusalReason,
+    sent: RefusalReason,
+    reported: RefusalReason,
 ) -> io::Result<Outcome> {
-    write(stream, &Answer::Refused(told)).await?;
-    Ok(Outcome::Refused(kept))
+    write(stream, &Answer::Refused(sent)).await?;
+    Ok(Outcome::Refused(reported))
 }
 
 async fn decide(
@@ -293,10 +293,10 @@ async fn decide(
     if full {
         return Err(RefusalReason::Busy);
     }
-    let clock = hello.wall.map(|wall| ClockReading::heard(wall, admission.now()));
+    let clock = hello.wall.map(|wall| ClockReading::one_way(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
         Admitted::Member(grant) => {
-            (Outcome::Admitted(Introduced { grant, instance: hello.instance, own_instance, clock }), None)
+            (Outcome::Admitted(Handshake { grant, instance: hello.instance, own_instance, clock }), None)
         }
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
@@ -339,7 +339,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_hello_survives_the_wire_and_nothing_may_follow_it() {
+    fn a_hello_round_trips_and_trailing_bytes_are_refused() {
         let bytes = encode(&hello()).unwrap();
         assert_eq!(decode::<Hello>(&bytes[4..]), Ok(hello()));
         let mut longer = bytes[4..].to_vec();
@@ -351,14 +351,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn versions_meet_at_the_highest_common_one() {
+    fn the_highest_common_version_is_chosen() {
         assert_eq!(common_version(1, 9), Some(PROTOCOL_VERSION));
         assert_eq!(common_version(PROTOCOL_VERSION + 1, 9), None);
         assert_eq!(common_version(0, 0), None);
     }
 
     #[test]
-    fn the_first_bytes_of_multistream_select_are_no_length_of_ours() {
+    fn a_multistream_select_header_is_malformed() {
         let mut stream = Cursor::new(b"\x13/multistream/1.0.0\n".to_vec());
         let read = futures::executor::block_on(read::<Hello>(&mut stream)).unwrap();
         assert_eq!(read, Err(Undecodable::Malformed));
@@ -366,7 +366,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_decoded_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn decoding_random_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = decode::<Hello>(&bytes);
             let mut ours = [MAGIC.as_slice(), &[EXCHANGE_VERSION]].concat();
             ours.extend(bytes);
@@ -375,7 +375,7 @@ pub(super) mod tests {
         }
 
         #[test]
-        fn a_damaged_hello_is_no_other_panic(at in 0usize..200, to in any::<u8>()) {
+        fn decoding_a_corrupt_hello_never_panics(at in 0usize..200, to in any::<u8>()) {
             let mut bytes = encode(&hello()).unwrap();
             let at = 4 + at % (bytes.len() - 4);
             bytes[at] = to;

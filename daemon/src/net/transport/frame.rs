@@ -14,7 +14,7 @@ const HEAD_BYTES: usize = 4;
 const BATCH_BYTES: usize = 16 * 1024;
 
 /// The verdicts on a peer that breaks the format.
-pub(super) const CUT_SHORT: &str = "a frame was cut short";
+pub(super) const TRUNCATED: &str = "a frame was cut short";
 const TOO_LONG: &str = "it announced a frame above its lane's limit";
 
 /// Reads one lane's frames.
@@ -46,7 +46,7 @@ impl Reader {
                 Ok(n @ 1..) => self.read += n,
                 Err(error) if is_timeout(&error) => return Poll::Ready(Err(DisconnectReason::TimedOut)),
                 Ok(_) | Err(_) if self.read == 0 => return Poll::Ready(Err(DisconnectReason::Reset)),
-                Ok(_) | Err(_) => return Poll::Ready(Err(DisconnectReason::Misbehaved(CUT_SHORT))),
+                Ok(_) | Err(_) => return Poll::Ready(Err(DisconnectReason::Misbehaved(TRUNCATED))),
             }
             if self.read == HEAD_BYTES && self.body.is_empty() {
                 let len = u32::from_be_bytes(self.head) as usize;
@@ -102,7 +102,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Sends a goodbye after all queued frames.
-    pub(super) fn say_goodbye(&mut self) {
+    pub(super) fn queue_goodbye(&mut self) {
         self.goodbyes += 1;
     }
 
@@ -173,11 +173,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_read() {
+    async fn frames_and_a_goodbye_round_trip() {
         let mut stream = Cursor::new(Vec::new());
         let mut frames = vec![vec![1; 100_000], vec![2], vec![3; 5]].into_iter();
         let mut writer = Writer::default();
-        writer.say_goodbye();
+        writer.queue_goodbye();
         poll_fn(|cx| writer.poll(&mut stream, cx, || frames.next())).await.unwrap();
         assert!(writer.batch.is_empty() && !writer.unflushed);
         let read = read_all(Lane::Gossip, stream.into_inner()).await;
@@ -200,8 +200,8 @@ mod tests {
             let over = (lane.frame_bytes_max() as u32 + 1).to_be_bytes().to_vec();
             assert_eq!(read_all(lane, over).await, misbehaved(TOO_LONG));
             assert_eq!(read_all(lane, vec![0xff; 4]).await, misbehaved(TOO_LONG));
-            assert_eq!(read_all(lane, vec![0, 0, 0, 9, 1]).await, misbehaved(CUT_SHORT));
-            assert_eq!(read_all(lane, vec![0, 0]).await, misbehaved(CUT_SHORT));
+            assert_eq!(read_all(lane, vec![0, 0, 0, 9, 1]).await, misbehaved(TRUNCATED));
+            assert_eq!(read_all(lane, vec![0, 0]).await, misbehaved(TRUNCATED));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! A connection's task: opens the lanes, writes queued frames and reads incoming ones.
 
-use super::connection::{Connection, Leaving, Peer};
+use super::connection::{CloseMode, Connection, Peer};
 use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::FrameSender;
 use super::relay::Relay;
-use super::relay_stream::{Leg, LegKind};
-use super::{DRAIN_MS_MAX, DisconnectReason, LANES_MS_MAX, LEAVE_MS_MAX, Path, RETIRE_MS};
+use super::relay_stream::{RelayStream, RelayStreamKind};
+use super::{CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, LANES_MS_MAX, Path, RETIRE_MS};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
 use chinwag_base::{Lane, NodeId};
@@ -30,7 +30,7 @@ const FRAMES_PER_POLL_MAX: usize = 64;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Substream {
     Lane(Lane),
-    Leg(LegKind),
+    RelayStream(RelayStreamKind),
 }
 
 impl AsRef<str> for Substream {
@@ -39,16 +39,16 @@ impl AsRef<str> for Substream {
             Substream::Lane(Lane::Probe) => "/chinwag/probe/1",
             Substream::Lane(Lane::Gossip) => "/chinwag/gossip/1",
             Substream::Lane(Lane::Bulk) => "/chinwag/bulk/1",
-            Substream::Leg(LegKind::ToRelay) => "/chinwag/relay/1",
-            Substream::Leg(LegKind::ToTarget) => "/chinwag/circuit/1",
+            Substream::RelayStream(RelayStreamKind::ToRelay) => "/chinwag/relay/1",
+            Substream::RelayStream(RelayStreamKind::ToTarget) => "/chinwag/circuit/1",
         }
     }
 }
 
 /// The listener accepts all of these, the dialler only the two legs.
 const SUBSTREAMS: [Substream; 5] = [
-    Substream::Leg(LegKind::ToRelay),
-    Substream::Leg(LegKind::ToTarget),
+    Substream::RelayStream(RelayStreamKind::ToRelay),
+    Substream::RelayStream(RelayStreamKind::ToTarget),
     Substream::Lane(Lane::Probe),
     Substream::Lane(Lane::Gossip),
     Substream::Lane(Lane::Bulk),
@@ -79,7 +79,7 @@ impl InboundUpgrade<Stream> for Accept {
 /// A substream that this end is opening.
 pub(super) enum Opening {
     Lane(Lane),
-    Leg(oneshot::Sender<Leg>, OwnedSemaphorePermit),
+    RelayStream(oneshot::Sender<RelayStream>, OwnedSemaphorePermit),
 }
 
 /// Opens one substream.
@@ -90,7 +90,7 @@ type OpenUpgrade = ReadyUpgrade<Substream>;
 pub(super) enum FromHandler {
     /// All lanes are open.
     Ready,
-    /// The connection is to be closed. [`Connection::verdict`] has the reason.
+    /// The connection is to be closed. [`Connection::close_reason`] has the reason.
     Done,
 }
 
@@ -115,12 +115,12 @@ enum Stage {
     /// It is retired and a goodbye is sent. It closes when both ends have read all frames, or when the timer ends.
     Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
-    Leaving(Pin<Box<Sleep>>),
+    Closing(Pin<Box<Sleep>>),
     /// The behaviour was asked to close it.
     Done,
 }
 
-fn within(ms: u64) -> Pin<Box<Sleep>> {
+fn timer(ms: u64) -> Pin<Box<Sleep>> {
     Box::pin(sleep(Duration::from_millis(ms)))
 }
 
@@ -138,9 +138,9 @@ pub(super) struct Handler {
     peer: NodeId,
     relay: Relay,
     /// Places for the legs that this end opens.
-    legs_out: Arc<Semaphore>,
+    outbound_permits: Arc<Semaphore>,
     /// Places for the legs that the peer opens.
-    legs_in: Arc<Semaphore>,
+    inbound_permits: Arc<Semaphore>,
 }
 
 type Event = ConnectionHandlerEvent<OpenUpgrade, Opening, FromHandler>;
@@ -154,7 +154,7 @@ impl Handler {
         path: Path,
     ) -> Self {
         let dialled = path.dialled;
-        let legs = match path.address.map(|address| address.transport) {
+        let relay_streams = match path.address.map(|address| address.transport) {
             Some(Transport::Quic) => CIRCUITS_PER_QUIC_MAX,
             Some(Transport::Tcp) => CIRCUITS_PER_TCP_MAX,
             // A circuit carries no circuits.
@@ -167,12 +167,12 @@ impl Handler {
             dialled,
             lanes: [None, None, None],
             to_open: to_open.iter(),
-            stage: Stage::Opening(within(LANES_MS_MAX)),
+            stage: Stage::Opening(timer(LANES_MS_MAX)),
             has_confirmed: false,
             peer,
             relay,
-            legs_out: Arc::new(Semaphore::new(legs)),
-            legs_in: Arc::new(Semaphore::new(legs)),
+            outbound_permits: Arc::new(Semaphore::new(relay_streams)),
+            inbound_permits: Arc::new(Semaphore::new(relay_streams)),
         }
     }
 
@@ -180,16 +180,16 @@ impl Handler {
         if let Some(&lane) = self.to_open.next() {
             return Some((Substream::Lane(lane), Opening::Lane(lane)));
         }
-        std::iter::from_fn(|| self.connection.pop_leg()).find_map(|(kind, asker)| {
-            let place = self.legs_out.clone().try_acquire_owned().ok()?;
-            Some((Substream::Leg(kind), Opening::Leg(asker, place)))
+        std::iter::from_fn(|| self.connection.pop_relay_request()).find_map(|(kind, reply)| {
+            let permit = self.outbound_permits.clone().try_acquire_owned().ok()?;
+            Some((Substream::RelayStream(kind), Opening::RelayStream(reply, permit)))
         })
     }
 
     fn opened(&mut self, lane: Lane, stream: Stream) {
         if self.lanes[lane as usize].is_some() {
-            self.connection.judge(DisconnectReason::Misbehaved("it opened a lane twice"));
-            self.connection.leave(Leaving::Now);
+            self.connection.set_close_reason(DisconnectReason::Misbehaved("it opened a lane twice"));
+            self.connection.close(CloseMode::Now);
             return;
         }
         let reader = Reader::new(lane);
@@ -198,17 +198,17 @@ impl Handler {
     }
 
     fn done(&mut self, reason: DisconnectReason) -> Event {
-        self.connection.judge(reason);
+        self.connection.set_close_reason(reason);
         self.stage = Stage::Done;
         ConnectionHandlerEvent::NotifyBehaviour(FromHandler::Done)
     }
 
     /// Advances the stage. `Ready` with a message to the behaviour.
     fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
-        let leaving = self.connection.leaving();
+        let close_mode = self.connection.close_mode();
         match &mut self.stage {
             Stage::Opening(until) => {
-                if leaving == Leaving::Now {
+                if close_mode == CloseMode::Now {
                     return Poll::Ready(self.done(DisconnectReason::ClosedByUs));
                 }
                 if self.lanes.iter().all(Option::is_some) {
@@ -218,30 +218,31 @@ impl Handler {
                 std::task::ready!(until.as_mut().poll(cx));
                 Poll::Ready(self.done(DisconnectReason::TimedOut))
             }
-            Stage::Open | Stage::Retiring(_) if leaving == Leaving::Now => {
-                self.start_leaving();
+            Stage::Open | Stage::Retiring(_) if close_mode == CloseMode::Now => {
+                self.start_closing();
                 self.poll_stage(cx)
             }
-            Stage::Open if leaving == Leaving::Retired => {
-                self.stage = Stage::Retiring(within(RETIRE_MS));
+            Stage::Open if close_mode == CloseMode::Retired => {
+                self.stage = Stage::Retiring(timer(RETIRE_MS));
                 self.poll_stage(cx)
             }
             Stage::Retiring(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
                 // Each place holds its semaphore.
-                let has_legs = Arc::strong_count(&self.legs_in) + Arc::strong_count(&self.legs_out) > 2;
-                if has_legs {
-                    *until = within(RETIRE_MS);
+                let has_relay_streams =
+                    Arc::strong_count(&self.inbound_permits) + Arc::strong_count(&self.outbound_permits) > 2;
+                if has_relay_streams {
+                    *until = timer(RETIRE_MS);
                 } else {
-                    self.start_leaving();
+                    self.start_closing();
                 }
                 self.poll_stage(cx)
             }
-            Stage::Draining(_) if leaving == Leaving::Now => {
-                self.stage = Stage::Leaving(within(LEAVE_MS_MAX));
+            Stage::Draining(_) if close_mode == CloseMode::Now => {
+                self.stage = Stage::Closing(timer(CLOSE_MS_MAX));
                 self.poll_stage(cx)
             }
-            Stage::Draining(until) | Stage::Leaving(until) => {
+            Stage::Draining(until) | Stage::Closing(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
                 Poll::Ready(self.done(DisconnectReason::ClosedByUs))
             }
@@ -249,15 +250,15 @@ impl Handler {
         }
     }
 
-    fn start_leaving(&mut self) {
-        let (reason, stage) = match self.connection.leaving() {
-            Leaving::Retired => (DisconnectReason::Superseded, Stage::Draining(within(DRAIN_MS_MAX))),
-            Leaving::Now | Leaving::No => {
-                (DisconnectReason::ClosedByUs, Stage::Leaving(within(LEAVE_MS_MAX)))
+    fn start_closing(&mut self) {
+        let (reason, stage) = match self.connection.close_mode() {
+            CloseMode::Retired => (DisconnectReason::Superseded, Stage::Draining(timer(DRAIN_MS_MAX))),
+            CloseMode::Now | CloseMode::Open => {
+                (DisconnectReason::ClosedByUs, Stage::Closing(timer(CLOSE_MS_MAX)))
             }
         };
-        self.connection.judge(reason);
-        self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.say_goodbye());
+        self.connection.set_close_reason(reason);
+        self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.queue_goodbye());
         self.stage = stage;
     }
 
@@ -310,13 +311,13 @@ impl Handler {
     /// the frames that are still under way.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Result<(), DisconnectReason> {
         if matches!(self.stage, Stage::Retiring(_)) {
-            self.start_leaving();
+            self.start_closing();
         }
         let (Stage::Draining(_), Some(probe)) = (&self.stage, &mut self.lanes[Lane::Probe as usize]) else {
             return Err(DisconnectReason::ClosedByPeer);
         };
         if !std::mem::replace(&mut self.has_confirmed, true) {
-            probe.writer.say_goodbye();
+            probe.writer.queue_goodbye();
             cx.waker().wake_by_ref();
         }
         match probe.reader.poll(&mut probe.stream, cx) {
@@ -346,19 +347,21 @@ impl ConnectionHandler for Handler {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(accepted) => match accepted.protocol {
                 (Substream::Lane(lane), stream) => self.opened(lane, stream),
-                (Substream::Leg(kind), stream) => {
-                    if let Ok(place) = self.legs_in.clone().try_acquire_owned() {
-                        self.relay.accept(self.peer, kind, Leg::new(stream, place));
+                (Substream::RelayStream(kind), stream) => {
+                    if let Ok(permit) = self.inbound_permits.clone().try_acquire_owned() {
+                        self.relay.accept(self.peer, kind, RelayStream::new(stream, permit));
                     }
                 }
             },
             ConnectionEvent::FullyNegotiatedOutbound(opened) => match opened.info {
                 Opening::Lane(lane) => self.opened(lane, opened.protocol),
-                Opening::Leg(asker, place) => drop(asker.send(Leg::new(opened.protocol, place))),
+                Opening::RelayStream(reply, permit) => {
+                    drop(reply.send(RelayStream::new(opened.protocol, permit)))
+                }
             },
             ConnectionEvent::DialUpgradeError(failed) if matches!(failed.info, Opening::Lane(_)) => {
-                self.connection.judge(DisconnectReason::Misbehaved("it does not serve the lanes"));
-                self.connection.leave(Leaving::Now);
+                self.connection.set_close_reason(DisconnectReason::Misbehaved("it does not serve the lanes"));
+                self.connection.close(CloseMode::Now);
             }
             _ => {}
         }
@@ -383,7 +386,7 @@ impl ConnectionHandler for Handler {
         if let Err(reason) = self.poll_write(cx) {
             return Poll::Ready(self.done(reason));
         }
-        if let Some(peer) = self.connection.reading_for().cloned()
+        if let Some(peer) = self.connection.active_peer().cloned()
             && let Err(reason) = self.poll_read(cx, &peer)
         {
             return Poll::Ready(self.done(reason));

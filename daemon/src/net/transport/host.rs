@@ -20,7 +20,7 @@ const DEVICES: &str = "/sys/class/net";
 /// An address that the kernel made for outgoing connections and replaces every day (`IFA_F_TEMPORARY`, RFC 8981).
 const FLAG_TEMPORARY: u32 = 0x01;
 /// Addresses that no machine has (RFC 5737, RFC 3849), so the default routes lead there.
-const ELSEWHERE: [IpAddr; 2] =
+const PROBE_TARGETS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 /// An IPv6 address of this machine, the number of its interface, and its flags.
@@ -41,7 +41,7 @@ impl Host {
     pub(crate) fn read() -> Self {
         let is_bridge = |name: &str| Path::new(DEVICES).join(name).join("bridge").exists();
         Host {
-            defaults: ELSEWHERE.into_iter().filter_map(source_for).collect(),
+            defaults: PROBE_TARGETS.into_iter().filter_map(source_for).collect(),
             bridges: networks_in(&fs::read_to_string(ROUTES).unwrap_or_default(), is_bridge),
             interfaces: interfaces_v6(),
         }
@@ -76,8 +76,8 @@ impl Host {
     /// and each would change this node's record.
     pub(crate) fn to_announce(&self, listening: &[Address]) -> Vec<Address> {
         let is_temporary = |address: &Address| self.is_temporary(address.socket.ip());
-        let has_lasting = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));
-        let wanted = listening.iter().filter(|a| a.is_usable() && !(has_lasting && is_temporary(a)));
+        let has_stable = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));
+        let wanted = listening.iter().filter(|a| a.is_usable() && !(has_stable && is_temporary(a)));
         let mut announced: Vec<Address> = wanted.copied().collect();
         announced.sort_by_key(|address| (address.socket, address.transport));
         address::sort(&mut announced, &[]);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn temporary_addresses_are_announced_only_without_a_lasting_one() {
+    fn temporary_addresses_are_announced_only_without_a_stable_one() {
         let table = "20010db8000000000000000000000bad 02 40 00 01     eth0\n\
                      20010db8000000000000000000000001 1f 40 00 00     eth1\nzz\n";
         let host = Host { interfaces: interfaces_in(table), ..Host::default() };

@@ -25,10 +25,10 @@ const PROBES_IN_A_ROW_MAX: u32 = 64;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
 /// received its `Connected`, and delivered before its `Disconnected`.
-pub(super) type Told = (Happening, Option<Arc<Peer>>);
+pub(super) type QueuedEvent = (Happening, Option<Arc<Peer>>);
 
 /// The swarm's sender.
-pub(super) type EventSender = tokio::sync::mpsc::Sender<Told>;
+pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
 
 /// The frames of one peer.
 struct Queue {
@@ -61,7 +61,7 @@ struct Queues {
     ready: BTreeSet<NodeId>,
     /// The same of all peers.
     bytes: usize,
-    halved: Moment,
+    last_decay: Moment,
     is_closed: bool,
 }
 
@@ -165,10 +165,10 @@ impl Queues {
 
 /// The receiving end. A peer's frames come between its `Connected` and its `Disconnected`.
 pub struct Inbox {
-    events: tokio::sync::mpsc::Receiver<Told>,
+    events: tokio::sync::mpsc::Receiver<QueuedEvent>,
     frames: Arc<Shared>,
     /// The `Disconnected` of a peer whose last frames are delivered first.
-    held: Option<(NodeId, Happening)>,
+    pending_disconnect: Option<(NodeId, Happening)>,
     probes_in_a_row: u32,
 }
 
@@ -176,7 +176,11 @@ pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, Fra
     let (sender, events) = tokio::sync::mpsc::channel(INBOX_EVENTS_MAX);
     let (queues, driver) = Default::default();
     let frames = Arc::new(Shared { queues, driver, verifier, overlay });
-    (sender, FrameSender(frames.clone()), Inbox { events, frames, held: None, probes_in_a_row: 0 })
+    (
+        sender,
+        FrameSender(frames.clone()),
+        Inbox { events, frames, pending_disconnect: None, probes_in_a_row: 0 },
+    )
 }
 
 impl Inbox {
@@ -193,9 +197,9 @@ impl Inbox {
     /// Charges a peer for the time that a frame of it has taken.
     pub fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
         let queues = &mut *lock(&self.frames.queues);
-        let seconds = now.since(queues.halved).as_secs().min(31) as u32;
+        let seconds = now.since(queues.last_decay).as_secs().min(31) as u32;
         if seconds > 0 {
-            queues.halved = now;
+            queues.last_decay = now;
             queues.peers.values_mut().for_each(|queue| queue.cost /= 1 << seconds);
         }
         if let Some(queue) = queues.peers.get_mut(peer) {
@@ -217,10 +221,10 @@ impl Inbox {
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Happening>> {
         let mut has_ended = false;
-        if self.held.is_none() {
+        if self.pending_disconnect.is_none() {
             match self.events.poll_recv(cx) {
                 Poll::Ready(Some((happening @ Happening::Disconnected { .. }, Some(peer)))) => {
-                    self.held = Some((peer.id, happening));
+                    self.pending_disconnect = Some((peer.id, happening));
                 }
                 Poll::Ready(Some((happening, peer))) => {
                     if let Some(peer) = peer {
@@ -237,11 +241,13 @@ impl Inbox {
         }
         self.frames.driver.register(cx.waker());
         let queues = &mut *lock(&self.frames.queues);
-        if let Some((peer, happening)) = self.held.take_if(|(peer, _)| !queues.ready.contains(peer)) {
+        if let Some((peer, happening)) =
+            self.pending_disconnect.take_if(|(peer, _)| !queues.ready.contains(peer))
+        {
             queues.remove(&peer);
             return Poll::Ready(Some(happening));
         }
-        let ending = self.held.as_ref().map(|(peer, _)| *peer);
+        let ending = self.pending_disconnect.as_ref().map(|(peer, _)| *peer);
         match queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX) {
             Some((peer, lane, bytes)) => {
                 self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
@@ -306,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_delays_its_own_sender_and_no_other() {
+    fn a_flood_delays_only_its_sender() {
         let (frames, mut inbox, [quiet, flood], _events) = connected();
         let now = Moment::from_millis(10_000);
         for _ in 0..10 {
@@ -339,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_come_first_but_not_for_ever() {
+    fn probes_have_priority_but_do_not_starve_gossip() {
         let (frames, mut inbox, [one, other], _events) = connected();
         frames.put(&one, Lane::Gossip, vec![1]);
         fill(&frames, &other, Lane::Probe, 10);

@@ -7,12 +7,12 @@
 use super::address::{from_multiaddr, relay_of, through, to_multiaddr, to_node, to_peer};
 use super::auth::Shared;
 use super::connection::Connection;
-use super::dialling::{failure_of, in_order};
+use super::dialling::{dial_order, failure_of};
 use super::handler::{FromHandler, Handler};
-use super::inbox::{FrameSender, Told};
+use super::inbox::{FrameSender, QueuedEvent};
 use super::links::{Link, Links};
 use super::relay::Relay;
-use super::{CONNECTIONS_INBOUND_MAX, DialFailure, DisconnectReason, Happening, Path, Routes};
+use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, Happening, Path};
 use chinwag_base::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
 use chinwag_membership::Route;
@@ -44,7 +44,7 @@ enum Dial {
 pub(super) struct Lanes {
     me: NodeId,
     shared: Arc<Shared>,
-    routes: Routes,
+    connected_peers: ConnectedPeers,
     inbox: FrameSender,
     relay: Relay,
     /// Our listening addresses, which are never dialled.
@@ -52,10 +52,10 @@ pub(super) struct Lanes {
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
-    reached: BTreeMap<NodeId, IpAddr>,
+    last_ips: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
-    detours: BTreeMap<NodeId, (ConnectionId, Vec<NodeId>)>,
-    actions: VecDeque<ToSwarm<Told, std::convert::Infallible>>,
+    relay_dials: BTreeMap<NodeId, (ConnectionId, Vec<NodeId>)>,
+    actions: VecDeque<ToSwarm<QueuedEvent, std::convert::Infallible>>,
     waker: Option<Waker>,
 }
 
@@ -63,18 +63,31 @@ impl Lanes {
     pub(super) fn new(
         me: NodeId,
         shared: Arc<Shared>,
-        routes: Routes,
+        connected_peers: ConnectedPeers,
         inbox: FrameSender,
         relay: Relay,
     ) -> Self {
-        let (own, peers, dials, reached, detours, actions, waker) = Default::default();
-        Lanes { me, shared, routes, inbox, relay, own, peers, dials, reached, detours, actions, waker }
+        let (own, peers, dials, last_ips, relay_dials, actions, waker) = Default::default();
+        Lanes {
+            me,
+            shared,
+            connected_peers,
+            inbox,
+            relay,
+            own,
+            peers,
+            dials,
+            last_ips,
+            relay_dials,
+            actions,
+            waker,
+        }
     }
 
     /// See [`Network::dial`](super::Network::dial).
     pub(super) fn dial(&mut self, peer: NodeId, addresses: &[Address]) {
-        let mut order = in_order(addresses, &self.own);
-        address::cut(&mut order, |ip| self.reached.get(&peer) == Some(&ip));
+        let mut order = dial_order(addresses, &self.own);
+        address::cut(&mut order, |ip| self.last_ips.get(&peer) == Some(&ip));
         if self.is_direct(&peer)
             || matches!(self.dials.get(&peer), Some(Dial::Running(_, to)) if *to == order)
         {
@@ -82,10 +95,10 @@ impl Lanes {
         }
         let Some(peer_id) = to_peer(&peer).filter(|_| !order.is_empty() && peer != self.me) else {
             self.dials.insert(peer, Dial::Failed(DialFailure::NoAddress));
-            return self.answer_dial(peer);
+            return self.report_dial_failure(peer);
         };
         let multiaddrs: Vec<Multiaddr> = order.iter().map(to_multiaddr).collect();
-        self.shared.plans.announce(peer_id, &multiaddrs);
+        self.shared.dial_plans.register(peer_id, &multiaddrs);
         let id = self.start_dial(peer_id, multiaddrs);
         self.dials.insert(peer, Dial::Running(id, order));
     }
@@ -102,11 +115,11 @@ impl Lanes {
 
     fn try_relays(&mut self, peer: NodeId, relays: &[NodeId]) {
         if self.path(&peer).is_none()
-            && !self.detours.contains_key(&peer)
+            && !self.relay_dials.contains_key(&peer)
             && let Some((peer_id, (first, rest))) = to_peer(&peer).zip(relays.split_first())
         {
             let id = self.start_dial(peer_id, vec![through(first)]);
-            self.detours.insert(peer, (id, rest.to_vec()));
+            self.relay_dials.insert(peer, (id, rest.to_vec()));
         }
     }
 
@@ -125,8 +138,8 @@ impl Lanes {
     /// Reports a move. The driver dials anew, so the running dials need no answer.
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
-        self.detours.clear();
-        self.tell((Happening::Moved, None));
+        self.relay_dials.clear();
+        self.emit((Happening::Moved, None));
     }
 
     pub(super) fn link(&self, peer: &NodeId, id: ConnectionId) -> Option<&Link> {
@@ -141,7 +154,7 @@ impl Lanes {
         self.path(peer).is_some_and(|path| path.is_direct())
     }
 
-    fn act(&mut self, action: ToSwarm<Told, std::convert::Infallible>) {
+    fn act(&mut self, action: ToSwarm<QueuedEvent, std::convert::Infallible>) {
         self.actions.push_back(action);
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -149,8 +162,8 @@ impl Lanes {
     }
 
     /// Queues an event for the driver.
-    pub(super) fn tell(&mut self, told: Told) {
-        self.act(ToSwarm::GenerateEvent(told));
+    pub(super) fn emit(&mut self, queued: QueuedEvent) {
+        self.act(ToSwarm::GenerateEvent(queued));
     }
 
     fn close(&mut self, peer_id: PeerId, id: ConnectionId) {
@@ -165,8 +178,8 @@ impl Lanes {
         dialled: bool,
         address: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
-        let introduced = self.shared.take(peer_id, dialled, address);
-        let (Some(peer), Some(introduced)) = (to_node(&peer_id), introduced) else {
+        let handshake = self.shared.take_handshake(peer_id, dialled, address);
+        let (Some(peer), Some(handshake)) = (to_node(&peer_id), handshake) else {
             return Err(ConnectionDenied::new("the connection has not passed admission"));
         };
         let max = if dialled { CONNECTIONS_MAX } else { CONNECTIONS_INBOUND_MAX };
@@ -177,8 +190,8 @@ impl Lanes {
         let is_far = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
         let route = relay.map_or(if is_far { Route::Internet } else { Route::Near }, Route::Relay);
         let path = Path { route, address, dialled };
-        let (connection, own_instance) = (Connection::new(), introduced.own_instance);
-        let link = Link::new(id, connection.clone(), path, introduced);
+        let (connection, own_instance) = (Connection::new(), handshake.own_instance);
+        let link = Link::new(id, connection.clone(), path, handshake);
         self.peers.entry(peer).or_default().add(link).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.connections.fetch_add(1, Ordering::Relaxed);
@@ -194,25 +207,25 @@ impl Lanes {
         let connected = self.peers.get_mut(&peer).and_then(|links| links.open(id, peer, is_cut));
         self.choose(peer);
         if let Some((happening, shared_peer)) = connected {
-            lock(&self.routes).insert(peer, shared_peer.clone());
-            self.tell((happening, Some(shared_peer)));
+            lock(&self.connected_peers).insert(peer, shared_peer.clone());
+            self.emit((happening, Some(shared_peer)));
         }
-        self.detours.remove(&peer);
+        self.relay_dials.remove(&peer);
         if let Some(address) = self.path(&peer).and_then(|path| path.address) {
-            if self.reached.len() >= MEMBERS_MAX {
-                self.reached.pop_first();
+            if self.last_ips.len() >= MEMBERS_MAX {
+                self.last_ips.pop_first();
             }
-            self.reached.insert(peer, address.socket.ip());
+            self.last_ips.insert(peer, address.socket.ip());
         }
         if self.is_direct(&peer) {
             self.dials.remove(&peer);
         }
-        self.answer_dial(peer);
+        self.report_dial_failure(peer);
     }
 
     fn choose(&mut self, peer: NodeId) {
         if let Some(rerouted) = self.peers.get_mut(&peer).and_then(|links| links.choose(self.me)) {
-            self.tell((rerouted, None));
+            self.emit((rerouted, None));
         }
     }
 
@@ -256,9 +269,9 @@ impl Lanes {
             self.peers.remove(&peer);
             self.shared.set_instance(peer, rand::random());
         }
-        if let Some(told) = disconnected {
-            lock(&self.routes).remove(&peer);
-            self.tell(told);
+        if let Some(queued) = disconnected {
+            lock(&self.connected_peers).remove(&peer);
+            self.emit(queued);
             self.abandon_all(DisconnectReason::RelayLost, |link| link.path().route == Route::Relay(peer));
         }
         self.end_dial(
@@ -272,20 +285,20 @@ impl Lanes {
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
         if matches!(self.dials.get(&peer), Some(Dial::Running(running, _)) if *running == id) {
             self.dials.insert(peer, Dial::Failed(why));
-        } else if self.detours.get(&peer).is_some_and(|(running, _)| *running == id)
-            && let Some((_, relays)) = self.detours.remove(&peer)
+        } else if self.relay_dials.get(&peer).is_some_and(|(running, _)| *running == id)
+            && let Some((_, relays)) = self.relay_dials.remove(&peer)
         {
             tracing::debug!(%peer, %why, "no circuit");
             self.try_relays(peer, &relays);
         }
-        self.answer_dial(peer);
+        self.report_dial_failure(peer);
     }
 
     /// Reports a failed dial, unless another connection to the peer is open or opening.
-    fn answer_dial(&mut self, peer: NodeId) {
+    fn report_dial_failure(&mut self, peer: NodeId) {
         let Some(Dial::Failed(why)) = self.dials.get(&peer) else { return };
         match self.peers.get(&peer) {
-            None => self.tell((Happening::DialFailed { peer, why: why.clone() }, None)),
+            None => self.emit((Happening::DialFailed { peer, why: why.clone() }, None)),
             Some(links) if links.path().is_none() => return,
             Some(_) => {}
         }
@@ -295,7 +308,7 @@ impl Lanes {
 
 impl NetworkBehaviour for Lanes {
     type ConnectionHandler = Handler;
-    type ToSwarm = Told;
+    type ToSwarm = QueuedEvent;
 
     fn handle_established_inbound_connection(
         &mut self,
@@ -342,7 +355,7 @@ impl NetworkBehaviour for Lanes {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Told, THandlerInEvent<Self>>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<QueuedEvent, THandlerInEvent<Self>>> {
         match self.actions.pop_front() {
             Some(action) => Poll::Ready(action),
             None => {

@@ -5,10 +5,10 @@
 //! have begun to write, and close.
 
 use super::address::source_for;
-use super::connection::{Connection, Leaving, Peer};
-use super::exchange::Introduced;
-use super::frame::{CUT_SHORT, is_timeout};
-use super::inbox::Told;
+use super::connection::{CloseMode, Connection, Peer};
+use super::exchange::Handshake;
+use super::frame::{TRUNCATED, is_timeout};
+use super::inbox::QueuedEvent;
 use super::{DisconnectReason, Happening, Path, SIMULTANEOUS_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
@@ -24,7 +24,7 @@ pub(super) struct Link {
     path: Path,
     /// This machine's address, for a direct connection to another machine.
     source: Option<IpAddr>,
-    introduced: Introduced,
+    handshake: Handshake,
     established: Instant,
     /// All lanes are open.
     ready: bool,
@@ -35,10 +35,10 @@ impl Link {
         id: ConnectionId,
         connection: Arc<Connection>,
         path: Path,
-        introduced: Introduced,
+        handshake: Handshake,
     ) -> Self {
         let source = path.address.filter(|to| !to.is_loopback()).and_then(|to| source_for(to.socket.ip()));
-        Link { id, connection, path, source, introduced, established: Instant::now(), ready: false }
+        Link { id, connection, path, source, handshake, established: Instant::now(), ready: false }
     }
 
     pub(super) fn id(&self) -> ConnectionId {
@@ -55,7 +55,7 @@ impl Link {
 
     /// The peer's instance.
     pub(super) fn instance(&self) -> u64 {
-        self.introduced.instance
+        self.handshake.instance
     }
 
     /// Why it ended, from its task's verdict and the transport's error.
@@ -66,11 +66,11 @@ impl Link {
             Some(ConnectionError::IO(_)) => Some(DisconnectReason::Reset),
             None => None,
         };
-        match (self.connection.verdict(), by_transport) {
+        match (self.connection.close_reason(), by_transport) {
             // If the whole connection ended, a truncated frame is not the peer's fault, and the transport's reason for a lane's
             // end is more precise.
             (
-                Some(DisconnectReason::Misbehaved(CUT_SHORT) | DisconnectReason::Reset) | None,
+                Some(DisconnectReason::Misbehaved(TRUNCATED) | DisconnectReason::Reset) | None,
                 Some(reason),
             ) => reason,
             (Some(reason), _) => reason,
@@ -84,7 +84,7 @@ impl Link {
 pub(super) struct Links {
     all: Vec<Link>,
     /// The peer and its path, as reported to the driver.
-    told: Option<(Arc<Peer>, Path)>,
+    reported: Option<(Arc<Peer>, Path)>,
 }
 
 impl Links {
@@ -94,7 +94,7 @@ impl Links {
 
     /// The path of the connection in use.
     pub(super) fn path(&self) -> Option<Path> {
-        self.told.as_ref().map(|(_, path)| *path)
+        self.reported.as_ref().map(|(_, path)| *path)
     }
 
     /// Adds a connection whose lanes are not open yet, or returns why not.
@@ -103,16 +103,16 @@ impl Links {
             return Err("too many connections to this peer");
         }
         // The peer would close the others.
-        if self.all.iter().any(|other| other.introduced.own_instance != link.introduced.own_instance) {
+        if self.all.iter().any(|other| other.handshake.own_instance != link.handshake.own_instance) {
             return Err("the other connections to this peer have shown another instance");
         }
         // A replaced dial has succeeded too. The two ends may differ on which of both is the newer one.
-        let is_twin = |other: &Link| {
+        let is_duplicate = |other: &Link| {
             other.path.dialled
                 && other.path.is_direct() == link.path.is_direct()
                 && other.instance() == link.instance()
         };
-        if link.path.dialled && self.all.iter().any(is_twin) {
+        if link.path.dialled && self.all.iter().any(is_duplicate) {
             return Err("another dial of this peer has succeeded");
         }
         self.all.push(link);
@@ -128,17 +128,17 @@ impl Links {
     ) -> Option<(Happening, Arc<Peer>)> {
         let link = self.all.iter_mut().find(|link| link.id == id)?;
         link.ready = true;
-        let is_first = self.told.is_none();
-        let (shared, _) = self.told.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
-        link.connection.belong_to(shared.clone());
-        let Introduced { grant, .. } = link.introduced.clone();
+        let is_first = self.reported.is_none();
+        let (shared, _) = self.reported.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
+        link.connection.attach(shared.clone());
+        let Handshake { grant, .. } = link.handshake.clone();
         is_first.then(|| (Happening::Connected { peer, path: link.path, grant }, shared.clone()))
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.
-    pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<Told> {
+    pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<QueuedEvent> {
         self.all.retain(|link| link.id != id);
-        let (peer, _) = self.told.take_if(|_| !self.all.iter().any(|link| link.ready))?;
+        let (peer, _) = self.reported.take_if(|_| !self.all.iter().any(|link| link.ready))?;
         // A peer and its connections hold each other.
         peer.set_connections(Vec::new());
         Some((Happening::Disconnected { peer: peer.id, reason }, Some(peer)))
@@ -146,16 +146,16 @@ impl Links {
 
     /// Selects the connection to use and retires the others. Returns `Rerouted` if the path has changed.
     pub(super) fn choose(&mut self, me: NodeId) -> Option<Happening> {
-        let (peer, path) = self.told.as_mut()?;
+        let (peer, path) = self.reported.as_mut()?;
         let by_smaller = |link: &Link| link.path.dialled == (me < peer.id);
         let better = |a: &&Link, b: &&Link| {
             let apart = a.established.max(b.established) - a.established.min(b.established);
             let is_simultaneous = apart < Duration::from_millis(SIMULTANEOUS_MS);
-            let worth = |link: &Link| {
-                let stays = link.connection.leaving() == Leaving::No;
+            let rank = |link: &Link| {
+                let stays = link.connection.close_mode() == CloseMode::Open;
                 (stays, link.path.is_direct(), is_simultaneous && by_smaller(link), link.established)
             };
-            worth(a).cmp(&worth(b))
+            rank(a).cmp(&rank(b))
         };
         let ready = self.all.iter().filter(|link| link.ready);
         let best = ready.clone().max_by(better)?;
@@ -163,10 +163,10 @@ impl Links {
         peer.set_connections(
             [best].into_iter().chain(others.clone()).map(|link| link.connection.clone()).collect(),
         );
-        others.for_each(|link| link.connection.leave(Leaving::Retired));
-        if best.connection.leaving() == Leaving::Retired {
+        others.for_each(|link| link.connection.close(CloseMode::Retired));
+        if best.connection.close_mode() == CloseMode::Retired {
             // Its successor is gone, and it can't return to use.
-            peer.leave();
+            peer.close();
         }
         let has_changed = std::mem::replace(path, best.path) != best.path;
         has_changed.then_some(Happening::Rerouted { peer: peer.id, path: best.path })

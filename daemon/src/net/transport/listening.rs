@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 /// The listening addresses, with those of the interfaces in place of `0.0.0.0` and `::`.
 #[derive(Default)]
-pub(crate) struct Listening(pub(crate) BTreeSet<Address>);
+pub(crate) struct Listening(BTreeSet<Address>);
 
 impl Listening {
     /// Binds all addresses, or returns one that can't be bound, and the system's error.
@@ -43,7 +43,7 @@ impl Listening {
                 if let SwarmEvent::NewListenAddr { listener_id, .. } = event {
                     unbound.remove(&listener_id);
                 }
-                listening.follow(&event);
+                listening.on_swarm_event(&event);
             }
             Ok(())
         };
@@ -52,8 +52,12 @@ impl Listening {
         Ok(listening)
     }
 
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> {
+        self.0.iter().copied()
+    }
+
     /// Applies an event of the swarm. Returns whether the addresses have changed.
-    pub(crate) fn follow<E>(&mut self, event: &SwarmEvent<E>) -> bool {
+    pub(crate) fn on_swarm_event<E>(&mut self, event: &SwarmEvent<E>) -> bool {
         match event {
             SwarmEvent::NewListenAddr { address, .. } => self.0.extend(from_multiaddr(address)),
             SwarmEvent::ExpiredListenAddr { address, .. } => self.remove(std::slice::from_ref(address)),

@@ -49,7 +49,7 @@ pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub(crate) use address::{from_multiaddr, source_for, to_node, to_peer};
-pub(crate) use base::{bare_within, libp2p_keypair};
+pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
 pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
@@ -82,7 +82,7 @@ const RETIRE_MS: u64 = 1_000;
 /// How long a retired connection may take to deliver its last frames: a few megabytes on a slow line.
 const DRAIN_MS_MAX: u64 = 30_000;
 /// How long closing may take: queued frames are written, and the peer reads them and closes.
-const LEAVE_MS_MAX: u64 = 500;
+const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
 const SIMULTANEOUS_MS: u64 = 2 * DIAL_MS_MAX;
 /// QUIC's idle timeout. QUIC reports no resets, so this must not be much longer than a suspicion.
@@ -98,7 +98,7 @@ const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// also before admission: with those for circuits, 320 MiB at worst for 32 strangers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_WALKS_MAX + 1);
 /// How long a connection keeps its place in a full admission queue.
-const ADMISSION_MS_SURE: u64 = 1_000;
+const ADMISSION_GRACE_MS: u64 = 1_000;
 /// Requests queued for the swarm's task.
 const COMMANDS_MAX: usize = 1_024;
 
@@ -152,12 +152,12 @@ pub enum SendError {
 }
 
 /// The connected peers, shared with the handle.
-type Routes = Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>;
+type ConnectedPeers = Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>;
 
 /// A handle to a running network. Cheap to clone. The network ends when the last handle is dropped.
 #[derive(Clone)]
 pub struct Network {
-    routes: Routes,
+    connected_peers: ConnectedPeers,
     shared: Arc<Shared>,
     commands: mpsc::Sender<Command>,
     progress: Progress,
@@ -178,7 +178,7 @@ impl Network {
         if bytes.is_empty() || bytes.len() > lane.frame_bytes_max() {
             return Err(SendError::Length);
         }
-        let route = lock(&self.routes).get(&peer).cloned();
+        let route = lock(&self.connected_peers).get(&peer).cloned();
         route.ok_or(SendError::NotConnected)?.push(lane, slot, bytes)
     }
 
@@ -198,17 +198,17 @@ impl Network {
     /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a second. Further frames
     /// are refused.
     pub fn close(&self, peer: NodeId) {
-        let route = lock(&self.routes).get(&peer).cloned();
+        let route = lock(&self.connected_peers).get(&peer).cloned();
         if let Some(peer) = route {
-            peer.leave();
+            peer.close();
         }
     }
 
     /// Cuts off these peers, and no others, as if their packets were lost: their lanes are neither read nor written, dials time
     /// out, and their connections stay unanswered. For labs only.
     pub(crate) fn cut(&self, peers: BTreeSet<NodeId>) {
-        let routes = lock(&self.routes);
-        routes.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
+        let connected_peers = lock(&self.connected_peers);
+        connected_peers.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
         self.shared.cut.send_replace(peers);
     }
 
@@ -229,7 +229,7 @@ impl Network {
     pub async fn shutdown(self) {
         let (stopped, done) = oneshot::channel();
         if self.commands.send(Command::Shutdown(stopped)).await.is_ok() {
-            let _gone = done.await;
+            let _closed = done.await;
         }
     }
 }
@@ -240,13 +240,13 @@ impl Network {
 /// See [`NetworkError`]. No task or listener is left running.
 pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
     let (events, frames, inbox) = inbox::inbox(config.verifier.clone(), config.admission.overlay());
-    let routes = Routes::default();
+    let connected_peers = ConnectedPeers::default();
     let shared = Shared::new(config.admission.clone(), rand::random(), &events);
-    let task = Task::bind(&config, shared.clone(), routes.clone(), events, frames).await?;
+    let task = Task::bind(&config, shared.clone(), connected_peers.clone(), events, frames).await?;
     let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
     let progress = Progress::default();
     tokio::spawn(task.run(commands_out, progress.clone()));
-    Ok((Network { routes, shared, commands, progress }, inbox))
+    Ok((Network { connected_peers, shared, commands, progress }, inbox))
 }
 
 /// A port of this address that is currently free for both TCP and UDP.

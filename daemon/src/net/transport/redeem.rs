@@ -5,8 +5,8 @@
 use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
 use super::auth::connect;
-use super::base::bare;
-use super::dialling::{in_order, most_telling};
+use super::base::base_transport;
+use super::dialling::{dial_order, most_informative};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
@@ -57,11 +57,11 @@ pub struct Redeemed {
 /// # Errors
 /// See [`RedeemError`].
 pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
-    let ask = |inviter, muxer| show(keypair, invite, inviter, muxer).boxed();
+    let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
     let attempts = async {
         let mut delays = RETRY_AFTER_MS.into_iter();
         loop {
-            match (first_answer(keypair, &invite.addresses, limit, ask).await, delays.next()) {
+            match (first_answer(keypair, &invite.addresses, limit, request).await, delays.next()) {
                 (Err(RedeemError::Failed(DialFailure::Reset)), Some(ms)) => {
                     sleep(Duration::from_millis(ms)).await
                 }
@@ -73,7 +73,7 @@ pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Resu
     Ok(Redeemed { grant, inviter, address })
 }
 
-async fn show(
+async fn present_invite(
     keypair: &Keypair,
     invite: &Invite,
     inviter: NodeId,
@@ -83,7 +83,7 @@ async fn show(
     let proof = Proof::Invite(key.joiner_proof(&joiner, &inviter));
     // The overlay's id comes with the answer.
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
-    let answer = exchange::introduce(&mut muxer, &hello).await;
+    let answer = exchange::send_hello(&mut muxer, &hello).await;
     close(muxer).await;
     let (_, _, inviters, issued) = answer?;
     let Issued { grant, proof } = *issued.ok_or(DialFailure::Denied(RefusalReason::Malformed))?;
@@ -104,8 +104,8 @@ pub async fn identify(
     addresses: &[Address],
     limit: Duration,
 ) -> Result<NodeId, RedeemError> {
-    let ask = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
-    first_answer(keypair, addresses, limit, ask).await.map(|(node, _)| node)
+    let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
+    first_answer(keypair, addresses, limit, request).await.map(|(node, _)| node)
 }
 
 async fn close(mut muxer: StreamMuxerBox) {
@@ -113,20 +113,20 @@ async fn close(mut muxer: StreamMuxerBox) {
     let _closed = timeout(Duration::from_millis(ADMISSION_LINGER_MS / 4), closing).await;
 }
 
-/// Connects to the addresses, each a little later than the one before it, and returns the first answer to `ask`. Another node
+/// Connects to the addresses, each a little later than the one before it, and returns the first answer to `request`. Another node
 /// may have taken over an address of the inviter. A refusal proves the inviter only if it shows that the node knows the invite;
 /// after any other refusal the remaining addresses are still tried.
 async fn first_answer<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],
     limit: Duration,
-    ask: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
-    let transport = Arc::new(Mutex::new(bare(keypair)?));
+    let transport = Arc::new(Mutex::new(base_transport(keypair)?));
     let mut tries = FuturesUnordered::new();
-    for (rank, address) in in_order(addresses, &[]).into_iter().enumerate() {
+    for (rank, address) in dial_order(addresses, &[]).into_iter().enumerate() {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-        let (ask, transport) = (&ask, Arc::downgrade(&transport));
+        let (request, transport) = (&request, Arc::downgrade(&transport));
         tries.push(async move {
             sleep(Duration::from_millis(DIAL_STAGGER_MS * rank as u64)).await;
             let answer = async {
@@ -134,7 +134,7 @@ async fn first_answer<'a, T>(
                     connect(&transport, to_multiaddr(&address), opts)?.await.map_err(DialFailure::from)?;
                 let other_key = || DialFailure::Other("its key is of another kind".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
-                ask(node, muxer).await
+                request(node, muxer).await
             };
             (address, answer.await)
         });
@@ -149,7 +149,7 @@ async fn first_answer<'a, T>(
             };
             failures.push((Some(address), failure));
         }
-        Err(most_telling(&failures, &[]).into())
+        Err(most_informative(&failures, &[]).into())
     };
     timeout(limit, first).await.unwrap_or(Err(DialFailure::TimedOut.into()))
 }

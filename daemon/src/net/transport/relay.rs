@@ -12,9 +12,9 @@
 //! connection, so the relay can neither read nor change what it copies. Only members have connections to a relay, so it needs
 //! no reservations. It refuses a circuit by closing the substream.
 
-use super::Routes;
+use super::ConnectedPeers;
 use super::address::{peer_of, relay_of, through, to_node};
-use super::relay_stream::{Leg, LegKind};
+use super::relay_stream::{RelayStream, RelayStreamKind};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
 use chinwag_os::lock;
@@ -31,7 +31,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 /// How long a relay may take to open a circuit: three round trips.
-const OPEN_WITHIN: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long one end may take no data. Unread data fills the window that the other end shares with its lanes.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// The relay's buffer for one direction.
@@ -40,34 +40,34 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// Takes the legs that peers open. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Relay {
-    routes: Routes,
-    places: Arc<Semaphore>,
-    incoming: mpsc::Sender<(NodeId, Leg)>,
+    connected_peers: ConnectedPeers,
+    permits: Arc<Semaphore>,
+    incoming: mpsc::Sender<(NodeId, RelayStream)>,
 }
 
 /// The transport of the circuits that begin or end here.
 pub(super) struct Circuits {
-    routes: Routes,
+    connected_peers: ConnectedPeers,
     listener: ListenerId,
-    incoming: mpsc::Receiver<(NodeId, Leg)>,
+    incoming: mpsc::Receiver<(NodeId, RelayStream)>,
 }
 
 /// Without `relays` this node uses other relays, and refuses to be one.
-pub(super) fn new(routes: &Routes, relays: bool) -> (Relay, Circuits) {
+pub(super) fn new(connected_peers: &ConnectedPeers, relays: bool) -> (Relay, Circuits) {
     let (sender, incoming) = mpsc::channel(ADMISSIONS_MAX);
-    let places = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
-    let relay = Relay { routes: routes.clone(), places, incoming: sender };
-    (relay, Circuits { routes: routes.clone(), listener: ListenerId::next(), incoming })
+    let permits = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
+    let relay = Relay { connected_peers: connected_peers.clone(), permits, incoming: sender };
+    (relay, Circuits { connected_peers: connected_peers.clone(), listener: ListenerId::next(), incoming })
 }
 
 impl Relay {
     /// Serves a leg that `peer` has opened, or drops it if there is no room.
-    pub(super) fn accept(&self, peer: NodeId, kind: LegKind, leg: Leg) {
+    pub(super) fn accept(&self, peer: NodeId, kind: RelayStreamKind, stream: RelayStream) {
         match kind {
-            LegKind::ToTarget => drop(self.incoming.try_send((peer, leg))),
-            LegKind::ToRelay => {
-                if let Ok(place) = self.places.clone().try_acquire_owned() {
-                    tokio::spawn(serve(self.routes.clone(), leg, place));
+            RelayStreamKind::ToTarget => drop(self.incoming.try_send((peer, stream))),
+            RelayStreamKind::ToRelay => {
+                if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+                    tokio::spawn(serve(self.connected_peers.clone(), stream, permit));
                 }
             }
         }
@@ -75,14 +75,18 @@ impl Relay {
 }
 
 /// The relay's side of a circuit, until one end closes it.
-async fn serve(routes: Routes, mut dialler: Leg, _place: OwnedSemaphorePermit) -> io::Result<()> {
+async fn serve(
+    connected_peers: ConnectedPeers,
+    mut dialler: RelayStream,
+    _permit: OwnedSemaphorePermit,
+) -> io::Result<()> {
     let opening = async {
         let mut id = [0; 32];
         dialler.read_exact(&mut id).await?;
-        let target = open(&routes, NodeId::from_bytes(id), LegKind::ToTarget).await?;
+        let target = open(&connected_peers, NodeId::from_bytes(id), RelayStreamKind::ToTarget).await?;
         send(&mut dialler, &[1]).await.map(|()| target)
     };
-    let target = timeout(OPEN_WITHIN, opening).await??;
+    let target = timeout(OPEN_TIMEOUT, opening).await??;
     let ((from_dialler, to_dialler), (from_target, to_target)) = (dialler.split(), target.split());
     tokio::select! {
         ended = copy(from_dialler, to_target) => ended,
@@ -105,17 +109,21 @@ async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()
     to.flush().await
 }
 
-async fn open(routes: &Routes, to: NodeId, kind: LegKind) -> io::Result<Leg> {
-    let peer = lock(routes).get(&to).cloned();
-    let leg = peer.and_then(|peer| peer.open_leg(kind)).ok_or(io::ErrorKind::NotConnected)?;
-    leg.await.map_err(|_| io::ErrorKind::NotConnected.into())
+async fn open(
+    connected_peers: &ConnectedPeers,
+    to: NodeId,
+    kind: RelayStreamKind,
+) -> io::Result<RelayStream> {
+    let peer = lock(connected_peers).get(&to).cloned();
+    let stream = peer.and_then(|peer| peer.open_relay_stream(kind)).ok_or(io::ErrorKind::NotConnected)?;
+    stream.await.map_err(|_| io::ErrorKind::NotConnected.into())
 }
 
 impl Transport for Circuits {
-    type Output = Leg;
+    type Output = RelayStream;
     type Error = io::Error;
-    type ListenerUpgrade = Ready<io::Result<Leg>>;
-    type Dial = BoxFuture<'static, io::Result<Leg>>;
+    type ListenerUpgrade = Ready<io::Result<RelayStream>>;
+    type Dial = BoxFuture<'static, io::Result<RelayStream>>;
 
     fn listen_on(&mut self, _: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
         Err(TransportError::MultiaddrNotSupported(address))
@@ -130,23 +138,23 @@ impl Transport for Circuits {
         else {
             return Err(TransportError::MultiaddrNotSupported(address));
         };
-        let routes = self.routes.clone();
+        let connected_peers = self.connected_peers.clone();
         let opening = async move {
-            let mut leg = open(&routes, relay, LegKind::ToRelay).await?;
-            send(&mut leg, target.as_bytes()).await?;
-            leg.read_exact(&mut [0]).await.map(|()| leg)
+            let mut stream = open(&connected_peers, relay, RelayStreamKind::ToRelay).await?;
+            send(&mut stream, target.as_bytes()).await?;
+            stream.read_exact(&mut [0]).await.map(|()| stream)
         };
-        Ok(async { timeout(OPEN_WITHIN, opening).await? }.boxed())
+        Ok(async { timeout(OPEN_TIMEOUT, opening).await? }.boxed())
     }
 
     fn poll(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        let Poll::Ready(Some((relay, leg))) = self.incoming.poll_recv(cx) else { return Poll::Pending };
+        let Poll::Ready(Some((relay, stream))) = self.incoming.poll_recv(cx) else { return Poll::Pending };
         Poll::Ready(TransportEvent::Incoming {
             listener_id: self.listener,
-            upgrade: ready(Ok(leg)),
+            upgrade: ready(Ok(stream)),
             local_addr: through(&relay),
             send_back_addr: through(&relay),
         })

@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// Which half of a circuit a leg is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LegKind {
+pub(super) enum RelayStreamKind {
     /// From the dialler to the relay.
     ToRelay,
     /// From the relay to the target.
@@ -17,24 +17,24 @@ pub(super) enum LegKind {
 }
 
 /// A substream that counts towards its connection's limit of circuits until it is dropped.
-pub(super) struct Leg {
+pub(super) struct RelayStream {
     stream: Stream,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Leg {
-    pub(super) fn new(stream: Stream, place: OwnedSemaphorePermit) -> Self {
-        Leg { stream, _place: place }
+impl RelayStream {
+    pub(super) fn new(stream: Stream, permit: OwnedSemaphorePermit) -> Self {
+        RelayStream { stream, _permit: permit }
     }
 }
 
-impl AsyncRead for Leg {
+impl AsyncRead for RelayStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_read(cx, into)
     }
 }
 
-impl AsyncWrite for Leg {
+impl AsyncWrite for RelayStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -1,13 +1,15 @@
 //! The task that owns the swarm.
 
 use super::address::{from_multiaddr, through, to_multiaddr, to_node};
-use super::auth::{Door, Shared};
-use super::base::{bare_with, libp2p_keypair};
+use super::auth::{AuthTransport, Shared};
+use super::base::{libp2p_keypair, transport_with_circuits};
 use super::host::Host;
 use super::inbox::{EventSender, FrameSender};
 use super::lanes::Lanes;
 use super::listening::Listening;
-use super::{AGENT, Happening, LEAVE_MS_MAX, NetworkConfig, NetworkError, Routes, STREAMS_MAX, relay};
+use super::{
+    AGENT, CLOSE_MS_MAX, ConnectedPeers, Happening, NetworkConfig, NetworkError, STREAMS_MAX, relay,
+};
 use crate::net::kad;
 use chinwag_base::address::Network;
 use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
@@ -26,15 +28,15 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 /// How often the task notes that it runs.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a change of addresses and new dials: an interface gets its routes a moment after its address.
-const SETTLE: Duration = Duration::from_millis(200);
+const ROUTE_DELAY: Duration = Duration::from_millis(200);
 
 /// A request of the handle to the task.
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
-    FindBlob(chinwag_dht::BlobHash, kad::members::Found),
+    FindBlob(chinwag_dht::BlobHash, kad::members::LookupReply),
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -42,16 +44,16 @@ pub(super) enum Command {
 struct Behaviour {
     lanes: Lanes,
     identify: identify::Behaviour,
-    kad: kad::Attended,
+    kad: kad::NoDialKad,
 }
 
 /// The swarm and its task's state.
 pub(super) struct Task {
     swarm: Swarm<Behaviour>,
-    routes: Routes,
+    connected_peers: ConnectedPeers,
     events: EventSender,
     listening: Listening,
-    walks: kad::Walks,
+    lookups: kad::Lookups,
     /// Listeners report the addresses of the interfaces one by one until then, which is no move.
     starting_until: Instant,
     /// When to report a move.
@@ -63,66 +65,67 @@ impl Task {
     pub(super) async fn bind(
         config: &NetworkConfig,
         shared: Arc<Shared>,
-        routes: Routes,
+        connected_peers: ConnectedPeers,
         events: EventSender,
         frames: FrameSender,
     ) -> Result<Self, NetworkError> {
         let keypair = libp2p_keypair(&config.keypair)?;
-        let (relay, circuits) = relay::new(&routes, config.relays);
-        let lanes = Lanes::new(config.keypair.id(), shared.clone(), routes.clone(), frames, relay);
+        let (relay, circuits) = relay::new(&connected_peers, config.relays);
+        let lanes = Lanes::new(config.keypair.id(), shared.clone(), connected_peers.clone(), frames, relay);
         let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
             .with_agent_version(AGENT.to_owned())
             .with_cache_size(0);
         let kad = kad::members(keypair.public().to_peer_id(), config.blobs.clone());
         let behaviour = Behaviour { lanes, identify: identify::Behaviour::new(identify), kad };
-        let door = Door::new(bare_with(&config.keypair, circuits)?, shared).boxed();
+        let transport =
+            AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
         let dials =
             NonZeroU8::new(ADDRESSES_MAX as u8).expect("a peer has addresses, because the limit is above 0");
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_dial_concurrency_factor(dials)
             .with_max_negotiating_inbound_streams(STREAMS_MAX + CIRCUITS_PER_QUIC_MAX);
-        let mut swarm = Swarm::new(door, behaviour, keypair.public().to_peer_id(), swarm_config);
+        let mut swarm = Swarm::new(transport, behaviour, keypair.public().to_peer_id(), swarm_config);
         let bound = Listening::bind(&mut swarm, &config.listen).await;
         let listening = bound.map_err(|(address, source)| NetworkError::Listen { address, source })?;
         let mut task = Task {
             swarm,
-            routes,
+            connected_peers,
             events,
             listening,
-            walks: kad::Walks::default(),
-            starting_until: Instant::now() + SETTLE,
+            lookups: kad::Lookups::default(),
+            starting_until: Instant::now() + ROUTE_DELAY,
             move_due: None,
         };
-        task.tell_listening();
+        task.report_listening();
         Ok(task)
     }
 
-    fn tell_listening(&mut self) {
-        let all: Vec<Address> = self.listening.0.iter().copied().collect();
-        let told = Host::read().to_announce(&all);
+    fn report_listening(&mut self) {
+        let all: Vec<Address> = self.listening.addresses().collect();
+        let announced = Host::read().to_announce(&all);
         let lanes = &mut self.swarm.behaviour_mut().lanes;
-        let (before, after) = (outward(&lanes.own), outward(&all));
+        let (before, after) = (routable(&lanes.own), routable(&all));
         lanes.own = all;
         before.difference(&after).for_each(|lost| lanes.lose_address(lost.socket.ip()));
         if before != after && Instant::now() >= self.starting_until {
-            self.move_due = Some(Instant::now() + SETTLE);
+            self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
         // After the ends of the connections that it has caused.
-        lanes.tell((Happening::Listening(told), None));
+        lanes.emit((Happening::Listening(announced), None));
     }
 
     /// Runs until shutdown, or until all handles or the inbox are dropped.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>, progress: Progress) {
         let events = self.events.clone();
-        let mut note = interval(NOTE_EVERY);
-        note.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeat = interval(HEARTBEAT_INTERVAL);
+        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let stopped = loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
                     Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().lanes.dial(peer, &addresses),
                     Some(Command::DialThrough(peer, relays)) => self.swarm.behaviour_mut().lanes.dial_through(peer, &relays),
-                    Some(Command::FindBlob(hash, found)) => self.walks.begin(&mut self.swarm.behaviour_mut().kad, hash, found),
+                    Some(Command::FindBlob(hash, found)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, hash, found),
                     Some(Command::Shutdown(stopped)) => break Some(stopped),
                     None => break None,
                 },
@@ -130,41 +133,41 @@ impl Task {
                     self.move_due = None;
                     self.swarm.behaviour_mut().lanes.report_move();
                 }
-                _ = note.tick() => progress.begin(TASK_STUCK_MS),
+                _ = heartbeat.tick() => progress.start(TASK_STUCK_MS),
                 () = events.closed() => break None,
             }
         };
-        self.leave().await;
+        self.close_all().await;
         drop(self);
         if let Some(stopped) = stopped {
-            let _gone = stopped.send(());
+            let _closed = stopped.send(());
         }
     }
 
     async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         if let Some(why) = Listening::failure(&event) {
-            self.swarm.behaviour_mut().lanes.tell((Happening::ListenerFailed(why), None));
+            self.swarm.behaviour_mut().lanes.emit((Happening::ListenerFailed(why), None));
         }
-        if self.listening.follow(&event) {
-            self.tell_listening();
+        if self.listening.on_swarm_event(&event) {
+            self.report_listening();
         }
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
-                self.walks.on_event(&mut self.swarm.behaviour_mut().kad, event);
+                self.lookups.on_event(&mut self.swarm.behaviour_mut().kad, event);
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Lanes(told)) => {
-                match &told.0 {
+            SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) => {
+                match &queued.0 {
                     Happening::Connected { peer, path, .. } => {
                         // Kademlia needs an address for its table, and never dials it.
                         let address = path.address.as_ref().map_or_else(|| through(peer), to_multiaddr);
-                        self.swarm.behaviour_mut().kad.meet(*peer, address);
+                        self.swarm.behaviour_mut().kad.add_member(*peer, address);
                     }
                     Happening::Disconnected { peer, .. } => {
-                        self.swarm.behaviour_mut().kad.part(*peer);
+                        self.swarm.behaviour_mut().kad.remove_member(*peer);
                     }
                     _ => {}
                 }
-                let _gone = self.events.send(told).await;
+                let _closed = self.events.send(queued).await;
             }
             SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Received {
                 peer_id,
@@ -177,7 +180,7 @@ impl Task {
                     && let Some(link) = self.swarm.behaviour().lanes.link(&by, connection_id)
                     && link.path().route == Route::Internet
                 {
-                    let _gone = self.events.send((Happening::Seen { by, at }, None)).await;
+                    let _closed = self.events.send((Happening::Seen { by, at }, None)).await;
                 }
             }
             _ => {}
@@ -185,26 +188,26 @@ impl Task {
     }
 
     /// Sends a goodbye on all connections and closes them.
-    async fn leave(&mut self) {
-        lock(&self.routes).values().for_each(|peer| peer.leave());
-        let deadline = sleep(Duration::from_millis(2 * LEAVE_MS_MAX));
+    async fn close_all(&mut self) {
+        lock(&self.connected_peers).values().for_each(|peer| peer.close());
+        let deadline = sleep(Duration::from_millis(2 * CLOSE_MS_MAX));
         tokio::pin!(deadline);
         while self.swarm.connected_peers().next().is_some() {
             tokio::select! {
                 event = self.swarm.select_next_some() => {
                     // The inbox may not be read any more, so this doesn't wait for room.
-                    if let SwarmEvent::Behaviour(BehaviourEvent::Lanes(told)) = event {
-                        let _full = self.events.try_send(told);
+                    if let SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) = event {
+                        let _full = self.events.try_send(queued);
                     }
                 }
                 () = &mut deadline => break,
             }
         }
-        lock(&self.routes).clear();
+        lock(&self.connected_peers).clear();
     }
 }
 
 /// The addresses that lead to other machines.
-fn outward(addresses: &[Address]) -> BTreeSet<Address> {
+fn routable(addresses: &[Address]) -> BTreeSet<Address> {
     addresses.iter().filter(|address| address.network() < Network::Bridge).copied().collect()
 }

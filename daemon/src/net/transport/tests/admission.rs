@@ -10,19 +10,19 @@ use std::sync::atomic::Ordering;
 /// How a dial of `seed` with this grant ends at the dialler and at the listener.
 async fn refused(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
     let mut listener = Node::start(1, &[listen]).await;
-    let mut dialler = Node::start_with(2, Book::of(grant), &[]).await;
+    let mut dialler = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
     dialler.dial(&listener);
-    let (Happening::DialFailed { why: told, .. }, Happening::Refused { why, peer, .. }) =
+    let (Happening::DialFailed { why: reported, .. }, Happening::Refused { why, peer, .. }) =
         tokio::join!(dialler.next(), listener.next())
     else {
         panic!("both are told")
     };
     assert_eq!(peer, Some(dialler.id));
-    (told, why)
+    (reported, why)
 }
 
 #[tokio::test]
-async fn only_a_grant_of_this_overlay_for_this_key_admits() {
+async fn a_grant_for_another_overlay_or_key_is_refused() {
     let me = key(2).id();
     let other_root = key(201);
     let cases = [
@@ -31,8 +31,8 @@ async fn only_a_grant_of_this_overlay_for_this_key_admits() {
     ];
     for listen in [TCP, QUIC] {
         for (grant, expected) in &cases {
-            let (told, why) = refused(listen, grant.clone()).await;
-            assert_eq!((told, why), (DialFailure::Denied(*expected), *expected), "over {listen}");
+            let (reported, why) = refused(listen, grant.clone()).await;
+            assert_eq!((reported, why), (DialFailure::Denied(*expected), *expected), "over {listen}");
         }
     }
 }
@@ -40,7 +40,7 @@ async fn only_a_grant_of_this_overlay_for_this_key_admits() {
 #[tokio::test]
 async fn the_dialler_checks_the_listener_too() {
     let borrowed = grant_for(key(3).id());
-    let listener = Node::start_with(1, Book::of(borrowed), &[TCP]).await;
+    let listener = Node::start_with(1, FakeAdmission::of(borrowed), &[TCP]).await;
     let mut dialler = Node::start(2, &[]).await;
     dialler.dial(&listener);
     let happening = dialler.next().await;
@@ -49,7 +49,7 @@ async fn the_dialler_checks_the_listener_too() {
 }
 
 #[tokio::test]
-async fn a_wrong_key_at_an_address_is_told() {
+async fn a_dial_reports_another_peer_at_the_address() {
     let listener = Node::start(1, &[TCP]).await;
     let mut dialler = Node::start(2, &[]).await;
     let wanted = key(3).id();
@@ -65,7 +65,7 @@ fn secret(seed: u8) -> Secret {
 fn invite(inviter: &Node, seed: u8) -> Invite {
     Invite {
         overlay_name: "home".parse().unwrap(),
-        overlay: OverlayHint::of(inviter.book.grant.overlay()),
+        overlay: OverlayHint::of(inviter.admission.grant.overlay()),
         secret: secret(seed),
         addresses: inviter.addresses.clone(),
     }
@@ -82,80 +82,81 @@ fn why(result: Result<Redeemed, RedeemError>) -> RefusalReason {
 async fn an_invite_is_redeemed_by_one_key() {
     for listen in [TCP, QUIC] {
         let mut inviter = Node::start(1, &[listen]).await;
-        inviter.book.invite(secret(5), NOW.plus_ms(HOUR_MS));
-        inviter.book.invite(secret(6), NOW);
+        inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
+        inviter.admission.invite(secret(6), NOW);
         let good = invite(&inviter, 5);
-        let redeemed = redeem(&key(2), &good, PATIENCE).await.unwrap();
+        let redeemed = redeem(&key(2), &good, TIMEOUT).await.unwrap();
         let Redeemed { grant, inviter: found, address } = redeemed.clone();
-        assert_eq!(grant.verify(inviter.book.grant.overlay(), key(2).id()), Ok(Role::Member));
+        assert_eq!(grant.verify(inviter.admission.grant.overlay(), key(2).id()), Ok(Role::Member));
         assert_eq!((found, address), (inviter.id, inviter.addresses[0]));
         // A lost reply burns nothing, but nobody else gets in.
-        assert_eq!(redeem(&key(2), &good, PATIENCE).await.unwrap(), redeemed);
-        assert_eq!(why(redeem(&key(3), &good, PATIENCE).await), RefusalReason::InviteUsed);
-        assert_eq!(why(redeem(&key(3), &invite(&inviter, 7), PATIENCE).await), RefusalReason::InviteUnknown);
+        assert_eq!(redeem(&key(2), &good, TIMEOUT).await.unwrap(), redeemed);
+        assert_eq!(why(redeem(&key(3), &good, TIMEOUT).await), RefusalReason::InviteUsed);
+        assert_eq!(why(redeem(&key(3), &invite(&inviter, 7), TIMEOUT).await), RefusalReason::InviteUnknown);
         // And with the grant one connects.
-        let mut joiner = Node::start_with(2, Book::of(grant), &[]).await;
+        let mut joiner = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
         connect(&mut joiner, &mut inviter).await;
     }
 }
 
 #[tokio::test]
-async fn an_expired_invite_an_unknown_one_and_an_absent_inviter_are_told_apart() {
+async fn redeem_distinguishes_expired_unknown_and_unreachable() {
     let inviter = Node::start(1, &[TCP]).await;
-    inviter.book.invite(secret(5), chinwag_base::WallTime::from_unix_ms(1));
-    assert_eq!(why(redeem(&key(2), &invite(&inviter, 5), PATIENCE).await), RefusalReason::InviteExpired);
-    assert_eq!(why(redeem(&key(2), &invite(&inviter, 6), PATIENCE).await), RefusalReason::InviteUnknown);
+    inviter.admission.invite(secret(5), chinwag_base::WallTime::from_unix_ms(1));
+    assert_eq!(why(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await), RefusalReason::InviteExpired);
+    assert_eq!(why(redeem(&key(2), &invite(&inviter, 6), TIMEOUT).await), RefusalReason::InviteUnknown);
 
-    let nobody = Invite { addresses: vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()], ..invite(&inviter, 5) };
-    let result = redeem(&key(2), &nobody, PATIENCE).await;
+    let unreachable =
+        Invite { addresses: vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()], ..invite(&inviter, 5) };
+    let result = redeem(&key(2), &unreachable, TIMEOUT).await;
     assert!(matches!(result, Err(RedeemError::Failed(DialFailure::Refused))), "{result:?}");
-    let nowhere = Invite { addresses: vec![], ..invite(&inviter, 5) };
-    let result = redeem(&key(2), &nowhere, PATIENCE).await;
+    let no_address = Invite { addresses: vec![], ..invite(&inviter, 5) };
+    let result = redeem(&key(2), &no_address, TIMEOUT).await;
     assert!(matches!(result, Err(RedeemError::Failed(DialFailure::NoAddress))), "{result:?}");
 }
 
 #[tokio::test]
-async fn another_node_at_one_of_the_addresses_does_not_keep_a_joiner_from_its_inviter() {
+async fn redeem_skips_another_node_at_one_of_the_addresses() {
     let inviter = Node::start(1, &[TCP]).await;
-    inviter.book.invite(secret(5), NOW.plus_ms(HOUR_MS));
-    let stranger = Node::start(3, &[TCP]).await;
-    let addresses = [&stranger.addresses[..], &inviter.addresses[..]].concat();
-    assert_eq!(identify(&key(2), &addresses, PATIENCE).await.unwrap(), stranger.id);
+    inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
+    let outsider = Node::start(3, &[TCP]).await;
+    let addresses = [&outsider.addresses[..], &inviter.addresses[..]].concat();
+    assert_eq!(identify(&key(2), &addresses, TIMEOUT).await.unwrap(), outsider.id);
     let both = Invite { addresses, ..invite(&inviter, 5) };
-    assert_eq!(redeem(&key(2), &both, PATIENCE).await.unwrap().inviter, inviter.id);
+    assert_eq!(redeem(&key(2), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
     // Any other refusal proves as little as `InviteUnknown`.
-    stranger.book.evicted.lock().unwrap().push(key(4).id());
-    inviter.book.invite(secret(6), NOW.plus_ms(HOUR_MS));
+    outsider.admission.evicted.lock().unwrap().push(key(4).id());
+    inviter.admission.invite(secret(6), NOW.plus_ms(HOUR_MS));
     let both = Invite { secret: secret(6), ..both };
-    assert_eq!(redeem(&key(4), &both, PATIENCE).await.unwrap().inviter, inviter.id);
+    assert_eq!(redeem(&key(4), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
 }
 
 /// A node that stands in the inviter's place gives the joiner a grant of its own overlay, and cannot prove that it knows the secret.
 #[tokio::test]
-async fn a_false_inviter_is_not_believed() {
+async fn an_inviter_without_the_secret_is_rejected() {
     let inviter = Node::start(1, &[]).await;
     let pretender = Node::start(3, &[TCP]).await;
-    pretender.book.admit_all.store(true, Ordering::Relaxed);
-    let lured = Invite { addresses: pretender.addresses.clone(), ..invite(&inviter, 5) };
-    let result = redeem(&key(2), &lured, PATIENCE).await;
+    pretender.admission.admit_all.store(true, Ordering::Relaxed);
+    let misdirected = Invite { addresses: pretender.addresses.clone(), ..invite(&inviter, 5) };
+    let result = redeem(&key(2), &misdirected, TIMEOUT).await;
     let wrong = DialFailure::WrongPeer(pretender.id);
     assert!(matches!(&result, Err(RedeemError::Failed(why)) if *why == wrong), "{result:?}");
 }
 
 #[tokio::test]
-async fn an_inviter_without_a_grant_of_its_own_gives_nothing() {
+async fn an_inviter_with_an_invalid_grant_is_rejected() {
     let borrowed = grant_for(key(3).id());
-    let inviter = Node::start_with(1, Book::of(borrowed), &[TCP]).await;
-    inviter.book.invite(secret(5), NOW.plus_ms(HOUR_MS));
-    let result = redeem(&key(2), &invite(&inviter, 5), PATIENCE).await;
+    let inviter = Node::start_with(1, FakeAdmission::of(borrowed), &[TCP]).await;
+    inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
+    let result = redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await;
     assert!(matches!(result, Err(RedeemError::Invalid(GrantError::Borrowed))), "{result:?}");
 }
 
 #[tokio::test]
 async fn a_joiner_tries_again_while_the_admission_queue_is_full() {
     let inviter = Node::start(1, &[TCP]).await;
-    inviter.book.invite(secret(5), NOW.plus_ms(HOUR_MS));
+    inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
     let connect = |_| std::net::TcpStream::connect(inviter.addresses[0].socket).unwrap();
     let _others: Vec<_> = (0..chinwag_base::limits::ADMISSIONS_MAX).map(connect).collect();
-    assert_eq!(redeem(&key(2), &invite(&inviter, 5), PATIENCE).await.unwrap().inviter, inviter.id);
+    assert_eq!(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await.unwrap().inviter, inviter.id);
 }

@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 fn ends(happenings: &[Happening]) -> Vec<&Happening> {
-    let told = |happening: &&Happening| {
+    let reported = |happening: &&Happening| {
         matches!(
             happening,
             Happening::Connected { .. } | Happening::Disconnected { .. } | Happening::DialFailed { .. }
         )
     };
-    happenings.iter().filter(told).collect()
+    happenings.iter().filter(reported).collect()
 }
 
 #[tokio::test]
@@ -60,16 +60,16 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
 }
 
 /// A node in a runtime of its own, which can be killed: its sockets close and nobody says goodbye.
-async fn mortal(seed: u8, listen: &'static [&'static str]) -> (tokio::runtime::Runtime, Node) {
+async fn killable(seed: u8, listen: &'static [&'static str]) -> (tokio::runtime::Runtime, Node) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let node = runtime.spawn(Node::start(seed, listen)).await.unwrap();
     (runtime, node)
 }
 
 #[tokio::test]
-async fn a_killed_peer_is_reset_at_once_and_then_refuses() {
+async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     let mut a = Node::start(1, &[TCP]).await;
-    let (runtime, mut b) = mortal(2, &[TCP, QUIC]).await;
+    let (runtime, mut b) = killable(2, &[TCP, QUIC]).await;
     let b_id = b.id;
     let addresses = b.addresses.clone();
     connect(&mut a, &mut b).await;
@@ -92,9 +92,9 @@ async fn a_killed_peer_is_reset_at_once_and_then_refuses() {
 }
 
 #[tokio::test]
-async fn a_peer_that_starts_anew_supersedes_itself() {
+async fn a_restarted_peer_replaces_its_old_connection() {
     let mut a = Node::start(1, &[QUIC]).await;
-    let (runtime, mut b) = mortal(2, &[QUIC]).await;
+    let (runtime, mut b) = killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
     // Gone without a packet; over QUIC nobody notices for seconds.
@@ -103,24 +103,24 @@ async fn a_peer_that_starts_anew_supersedes_itself() {
     let mut b = Node::start(2, &[QUIC]).await;
     b.dial(&a);
     b.until_connected(a.id).await;
-    let told = [a.next().await, a.next().await];
+    let reported = [a.next().await, a.next().await];
     assert!(
-        matches!(&told[0], Happening::Disconnected { peer, .. } if *peer == b_id)
-            && matches!(&told[1], Happening::Connected { peer, .. } if *peer == b_id),
-        "{told:?}"
+        matches!(&reported[0], Happening::Disconnected { peer, .. } if *peer == b_id)
+            && matches!(&reported[1], Happening::Connected { peer, .. } if *peer == b_id),
+        "{reported:?}"
     );
     a.network.send(b_id, Lane::Probe, 0, vec![1]).unwrap();
     assert_eq!(b.frame().await, (a.id, Lane::Probe, vec![1]));
 }
 
 #[tokio::test]
-async fn a_shutdown_says_goodbye_and_ends_the_inbox() {
+async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
     let (mut a, mut b) = pair(TCP).await;
     let address = a.addresses[0];
     a.network.send(b.id, Lane::Bulk, 0, b"last words".to_vec()).unwrap();
-    let begun = Instant::now();
+    let start_time = Instant::now();
     a.network.shutdown().await;
-    assert!(begun.elapsed() < Duration::from_secs(2));
+    assert!(start_time.elapsed() < Duration::from_secs(2));
     assert_eq!(b.frame().await, (a.id, Lane::Bulk, b"last words".to_vec()));
     assert_eq!(
         b.next().await,
@@ -130,21 +130,23 @@ async fn a_shutdown_says_goodbye_and_ends_the_inbox() {
         assert!(matches!(happening, Happening::Disconnected { .. }), "{happening:?}");
     }
     // The port is free again.
-    let book = Book::of(grant_for(key(1).id()));
-    let again = Node::start_with(1, book, &[&address.to_string()]).await;
+    let admission = FakeAdmission::of(grant_for(key(1).id()));
+    let again = Node::start_with(1, admission, &[&address.to_string()]).await;
     assert_eq!(again.addresses, [address]);
 }
 
 #[tokio::test]
-async fn a_taken_port_is_told_by_its_address() {
+async fn a_listen_error_names_the_address_in_use() {
     let first = Node::start(1, &[TCP, QUIC]).await;
     for address in &first.addresses {
-        let book = Book::of(grant_for(key(2).id()));
+        let admission = FakeAdmission::of(grant_for(key(2).id()));
         let free = "/ip4/127.0.0.1/tcp/0";
-        let error =
-            start(config(2, book, &[free, &address.to_string()])).await.err().expect("the port is taken");
-        let NetworkError::Listen { address: told, ref source } = error else { panic!("{error}") };
-        assert_eq!((told, source.kind()), (*address, std::io::ErrorKind::AddrInUse), "{error}");
+        let error = start(config(2, admission, &[free, &address.to_string()]))
+            .await
+            .err()
+            .expect("the port is taken");
+        let NetworkError::Listen { address: reported, ref source } = error else { panic!("{error}") };
+        assert_eq!((reported, source.kind()), (*address, std::io::ErrorKind::AddrInUse), "{error}");
         assert!(error.to_string().contains(&address.to_string()), "{error}");
     }
 }
@@ -161,13 +163,13 @@ async fn both_transports_share_one_port_number() {
 }
 
 #[tokio::test]
-async fn all_interfaces_are_listed_one_by_one() {
+async fn a_wildcard_listener_reports_interface_addresses() {
     let node = Node::start(1, &["/ip4/0.0.0.0/tcp/0"]).await;
     assert!(node.addresses.iter().all(|address| !address.socket.ip().is_unspecified()));
 }
 
 #[tokio::test]
-async fn tcp_is_preferred_on_this_machine() {
+async fn tcp_is_preferred_on_loopback() {
     let (mut a, mut b) = (Node::start(1, &[QUIC, TCP]).await, Node::start(2, &[]).await);
     b.dial(&a);
     let address = b
@@ -187,7 +189,7 @@ async fn tcp_is_preferred_on_this_machine() {
 }
 
 #[tokio::test]
-async fn nobody_dials_itself_or_nowhere() {
+async fn a_dial_to_own_or_no_addresses_fails() {
     let mut node = Node::start(1, &[TCP]).await;
     let own = node.addresses.clone();
     for (peer, addresses) in [(key(2).id(), own.clone()), (key(2).id(), vec![]), (node.id, own)] {
@@ -197,7 +199,7 @@ async fn nobody_dials_itself_or_nowhere() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_stays() {
+async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
         // Longer than QUIC's and the swarm's idle limits.
@@ -209,9 +211,9 @@ async fn an_idle_connection_stays() {
 }
 
 #[tokio::test]
-async fn a_peer_that_vanishes_behind_quic_times_out() {
+async fn a_killed_quic_peer_times_out() {
     let mut a = Node::start(1, &[]).await;
-    let (runtime, mut b) = mortal(2, &[QUIC]).await;
+    let (runtime, mut b) = killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
     let killed = Instant::now();
@@ -222,16 +224,16 @@ async fn a_peer_that_vanishes_behind_quic_times_out() {
 }
 
 #[tokio::test]
-async fn a_dial_that_is_hung_up_on_is_told_at_once() {
-    let rude = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = rude.local_addr().unwrap().port();
-    tokio::spawn(async move { while rude.accept().await.is_ok() {} });
+async fn a_tcp_reset_fails_the_dial_without_waiting_for_quic() {
+    let resetting = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = resetting.local_addr().unwrap().port();
+    tokio::spawn(async move { while resetting.accept().await.is_ok() {} });
     let tcp = format!("/ip4/127.0.0.1/tcp/{port}").parse().unwrap();
     let quic = format!("/ip4/127.0.0.1/udp/{port}/quic-v1").parse().unwrap();
     let mut node = Node::start(1, &[]).await;
-    let begun = Instant::now();
+    let start_time = Instant::now();
     node.network.dial(key(2).id(), vec![quic, tcp]);
     let why = DialFailure::Reset;
     assert_eq!(node.next().await, Happening::DialFailed { peer: key(2).id(), why });
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    assert!(start_time.elapsed() < Duration::from_secs(3), "{:?}", start_time.elapsed());
 }

@@ -26,7 +26,7 @@ async fn two_networks_exchange_frames_on_all_lanes() {
 }
 
 #[tokio::test]
-async fn three_networks_talk_to_each_other() {
+async fn three_nodes_exchange_frames() {
     let mut nodes = Vec::new();
     for seed in 1..=3 {
         nodes.push(Node::start(seed, &[TCP, QUIC]).await);
@@ -43,18 +43,18 @@ async fn three_networks_talk_to_each_other() {
 }
 
 #[tokio::test]
-async fn a_probe_takes_no_longer_than_the_wire() {
+async fn a_probe_waits_for_no_timer() {
     for listen in [TCP, QUIC] {
         let (mut a, mut b) = pair(listen).await;
         let (a_id, b_id) = (a.id, b.id);
         let mut round_trips = Vec::new();
         for _ in 0..200 {
-            let begun = Instant::now();
+            let start_time = Instant::now();
             a.network.send(b_id, Lane::Probe, 0, vec![1; 60]).unwrap();
             b.frame().await;
             b.network.send(a_id, Lane::Probe, 0, vec![2; 60]).unwrap();
             a.frame().await;
-            round_trips.push(begun.elapsed());
+            round_trips.push(start_time.elapsed());
         }
         round_trips.sort();
         // Generous, because the machine may be busy; a detour over a timer or Nagle's algorithm would show.
@@ -85,7 +85,7 @@ async fn many_frames_arrive_in_order_and_none_is_lost() {
 }
 
 #[tokio::test]
-async fn what_was_sent_before_a_goodbye_arrives_before_the_end() {
+async fn frames_sent_before_close_arrive_before_the_disconnect() {
     for listen in [TCP, QUIC] {
         let (mut a, mut b) = pair(listen).await;
         for i in 0..100 {
@@ -122,14 +122,14 @@ fn disconnected(happening: &Happening) -> Option<DisconnectReason> {
 async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static str) {
     for lane in Lane::ALL {
         let mut node = Node::start(1, &[listen]).await;
-        let mut raw = Raw::admitted(2, node.addresses[0]).await;
+        let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
         let mut lanes = raw.lanes().await;
         node.until_connected(key(2).id()).await;
         raw.write(&mut lanes[lane as usize], bytes).await;
         if close {
             use futures::AsyncWriteExt;
             let stream = &mut lanes[lane as usize];
-            let _gone =
+            let _closed =
                 crate::net::transport::exchange::drive(&mut raw.muxer, async { stream.close().await }).await;
         }
         let reason = tokio::select! {
@@ -144,7 +144,7 @@ async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static 
 }
 
 #[tokio::test]
-async fn a_frame_that_is_too_long_or_cut_short_ends_the_connection() {
+async fn an_oversized_or_truncated_frame_ends_the_connection() {
     for listen in [TCP, QUIC] {
         misbehaves(listen, &[0xff; 4], false, "it announced a frame above its lane's limit").await;
         misbehaves(listen, &[0, 0, 0, 9, 1, 2], true, "a frame was cut short").await;
@@ -154,7 +154,7 @@ async fn a_frame_that_is_too_long_or_cut_short_ends_the_connection() {
 #[tokio::test]
 async fn a_second_substream_of_a_lane_ends_the_connection() {
     let mut node = Node::start(1, &[TCP]).await;
-    let mut raw = Raw::admitted(2, node.addresses[0]).await;
+    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
     let _lanes = raw.lanes().await;
     node.until_connected(key(2).id()).await;
     let _fourth = raw.negotiate("/chinwag/probe/1").await;
@@ -168,7 +168,7 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
     const GOSSIP: u32 = 200;
     let mut node = Node::start(1, &[TCP]).await;
     let peer = key(2).id();
-    let mut raw = Raw::admitted(2, node.addresses[0]).await;
+    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
     let mut lanes = raw.lanes().await;
     node.until_connected(peer).await;
     let numbered = |number: u32, len: usize| [number.to_be_bytes().to_vec(), vec![0; len]].concat();
@@ -205,7 +205,7 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
 }
 
 #[tokio::test]
-async fn a_driver_that_does_not_read_holds_its_peers_back() {
+async fn an_unread_inbox_applies_backpressure_but_passes_probes() {
     let (a, mut b) = pair(TCP).await;
     // More than b's inbox and the windows on the way hold.
     let mut sent = 0u32;

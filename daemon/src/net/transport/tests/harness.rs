@@ -1,9 +1,9 @@
 //! Nodes, an invite book, and a peer that speaks the protocol by hand so that it can break it.
 
-use crate::net::kad::tests::MemoryShelf;
+use crate::net::kad::tests::MemoryBlobStore;
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
-use crate::net::transport::base::bare;
+use crate::net::transport::base::base_transport;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::handler::Substream;
 use crate::net::transport::{Happening, Inbox, Network, NetworkConfig, start};
@@ -23,7 +23,7 @@ use tokio::time::timeout;
 pub(super) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 pub(super) const HOUR_MS: u64 = 3_600_000;
 /// Far above what anything takes, far below what a person waits.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
@@ -41,7 +41,7 @@ pub(super) fn grant_for(node: NodeId) -> Grant {
 type Invites = Vec<(Secret, WallTime, Option<NodeId>)>;
 
 /// Decides as a daemon does, from memory.
-pub(super) struct Book {
+pub(super) struct FakeAdmission {
     pub(super) grant: Grant,
     /// The node that has this book. Its grant may be another node's.
     me: Mutex<NodeId>,
@@ -51,9 +51,9 @@ pub(super) struct Book {
     pub(super) admit_all: AtomicBool,
 }
 
-impl Book {
+impl FakeAdmission {
     pub(super) fn of(grant: Grant) -> Arc<Self> {
-        Arc::new(Book {
+        Arc::new(FakeAdmission {
             me: Mutex::new(grant.node()),
             grant,
             evicted: Mutex::default(),
@@ -67,7 +67,7 @@ impl Book {
     }
 }
 
-impl Admission for Book {
+impl Admission for FakeAdmission {
     fn overlay(&self) -> OverlayId {
         self.grant.overlay()
     }
@@ -130,15 +130,15 @@ pub(super) struct Node {
     pub(super) network: Network,
     pub(super) inbox: Inbox,
     pub(super) addresses: Vec<Address>,
-    pub(super) book: Arc<Book>,
+    pub(super) admission: Arc<FakeAdmission>,
 }
 
-pub(super) fn config(seed: u8, book: Arc<Book>, listen: &[&str]) -> NetworkConfig {
+pub(super) fn config(seed: u8, admission: Arc<FakeAdmission>, listen: &[&str]) -> NetworkConfig {
     NetworkConfig {
         keypair: key(seed),
         listen: listen.iter().map(|text| text.parse().unwrap()).collect(),
-        admission: book,
-        blobs: Arc::new(MemoryShelf::default()),
+        admission: admission,
+        blobs: Arc::new(MemoryBlobStore::default()),
         relays: true,
         verifier: Verifier::default(),
     }
@@ -151,15 +151,15 @@ pub(super) const QUIC6: &str = "/ip6/::1/udp/0/quic-v1";
 
 impl Node {
     pub(super) async fn start(seed: u8, listen: &[&str]) -> Node {
-        Node::start_with(seed, Book::of(grant_for(key(seed).id())), listen).await
+        Node::start_with(seed, FakeAdmission::of(grant_for(key(seed).id())), listen).await
     }
 
-    pub(super) async fn start_with(seed: u8, book: Arc<Book>, listen: &[&str]) -> Node {
-        *book.me.lock().unwrap() = key(seed).id();
-        Node::start_as(config(seed, book.clone(), listen), book).await
+    pub(super) async fn start_with(seed: u8, admission: Arc<FakeAdmission>, listen: &[&str]) -> Node {
+        *admission.me.lock().unwrap() = key(seed).id();
+        Node::start_as(config(seed, admission.clone(), listen), admission).await
     }
 
-    pub(super) async fn start_as(config: NetworkConfig, book: Arc<Book>) -> Node {
+    pub(super) async fn start_as(config: NetworkConfig, admission: Arc<FakeAdmission>) -> Node {
         let (id, listen) = (config.keypair.id(), config.listen.clone());
         let (network, mut inbox) = start(config).await.unwrap();
         let Some(Happening::Listening(addresses)) = inbox.next().await else {
@@ -168,7 +168,7 @@ impl Node {
         assert!(
             addresses.len() >= listen.len() && addresses.iter().all(|address| address.socket.port() != 0)
         );
-        Node { id, network, inbox, addresses, book }
+        Node { id, network, inbox, addresses, admission }
     }
 
     pub(super) fn dial(&self, other: &Node) {
@@ -177,7 +177,7 @@ impl Node {
 
     /// The next happening.
     pub(super) async fn next(&mut self) -> Happening {
-        timeout(PATIENCE, self.inbox.next()).await.expect("something happens").expect("the network lives")
+        timeout(TIMEOUT, self.inbox.next()).await.expect("something happens").expect("the network lives")
     }
 
     /// The first happening that `wanted` takes; what comes before it is forgotten.
@@ -190,7 +190,7 @@ impl Node {
                 }
             }
         };
-        timeout(PATIENCE, search).await.expect("what is waited for happens")
+        timeout(TIMEOUT, search).await.expect("what is waited for happens")
     }
 
     pub(super) async fn until_connected(&mut self, other: NodeId) {
@@ -238,33 +238,33 @@ pub(super) async fn pair(listen: &str) -> (Node, Node) {
 }
 
 /// A peer that does by hand what it likes.
-pub(super) struct Raw {
+pub(super) struct RawPeer {
     pub(super) muxer: StreamMuxerBox,
     // QUIC's sockets live in the transport.
     _transport: Boxed<(libp2p::PeerId, StreamMuxerBox)>,
 }
 
-impl Raw {
+impl RawPeer {
     /// Encrypted and multiplexed, but not admitted.
-    pub(super) async fn connect(seed: u8, address: Address) -> Raw {
-        let mut transport = bare(&key(seed)).unwrap();
+    pub(super) async fn connect(seed: u8, address: Address) -> RawPeer {
+        let mut transport = base_transport(&key(seed)).unwrap();
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let dial = transport.dial(to_multiaddr(&address), opts).unwrap();
-        let (_, muxer) = timeout(PATIENCE, dial).await.expect("in time").expect("connected");
-        Raw { muxer, _transport: transport }
+        let (_, muxer) = timeout(TIMEOUT, dial).await.expect("in time").expect("connected");
+        RawPeer { muxer, _transport: transport }
     }
 
     /// Admitted with a good grant.
-    pub(super) async fn admitted(seed: u8, address: Address) -> Raw {
-        let mut raw = Raw::connect(seed, address).await;
+    pub(super) async fn admitted(seed: u8, address: Address) -> RawPeer {
+        let mut raw = RawPeer::connect(seed, address).await;
         let grant = grant_for(key(seed).id());
         let hello = Hello::new(grant.overlay(), u64::from(seed), Proof::Grant(grant));
-        exchange::introduce(&mut raw.muxer, &hello).await.expect("admitted");
+        exchange::send_hello(&mut raw.muxer, &hello).await.expect("admitted");
         raw
     }
 
     /// Opens a substream and writes these bytes to it.
-    pub(super) async fn say(&mut self, bytes: &[u8]) -> SubstreamBox {
+    pub(super) async fn open_with(&mut self, bytes: &[u8]) -> SubstreamBox {
         let mut stream = exchange::open(&mut self.muxer).await.unwrap();
         self.write(&mut stream, bytes).await;
         stream
@@ -278,7 +278,7 @@ impl Raw {
             bytes.push(b'\n');
             bytes
         };
-        let mut stream = self.say(&[message("/multistream/1.0.0"), message(name)].concat()).await;
+        let mut stream = self.open_with(&[message("/multistream/1.0.0"), message(name)].concat()).await;
         let read = async {
             let mut last = String::new();
             for _ in 0..2 {
@@ -290,7 +290,7 @@ impl Raw {
             }
             Ok(last)
         };
-        let agreed = timeout(PATIENCE, exchange::drive(&mut self.muxer, read)).await.expect("in time").ok();
+        let agreed = timeout(TIMEOUT, exchange::drive(&mut self.muxer, read)).await.expect("in time").ok();
         (stream, agreed.filter(|agreed| agreed == name))
     }
 
@@ -321,11 +321,11 @@ impl Raw {
             stream.read_exact(&mut body).await?;
             Ok(body)
         };
-        timeout(PATIENCE, exchange::drive(&mut self.muxer, read)).await.expect("in time").unwrap()
+        timeout(TIMEOUT, exchange::drive(&mut self.muxer, read)).await.expect("in time").unwrap()
     }
 
     /// Until the other side closes.
     pub(super) async fn closed(self) {
-        timeout(PATIENCE, exchange::linger(self.muxer)).await.expect("the other side closes");
+        timeout(TIMEOUT, exchange::linger(self.muxer)).await.expect("the other side closes");
     }
 }

@@ -1,20 +1,20 @@
 //! Kademlia among members: who holds a blob is found by asking, and only members that are connected are asked.
 
-use super::harness::{Book, Node, TCP, config, connect, grant_for, key};
+use super::harness::{FakeAdmission, Node, TCP, config, connect, grant_for, key};
 use crate::net::kad::Shelf;
-use crate::net::kad::tests::MemoryShelf;
+use crate::net::kad::tests::MemoryBlobStore;
 use crate::net::transport::{Happening, start};
 use chinwag_dht::{BlobHash, Record, RecordKey};
 use chinwag_os::clock;
 use std::sync::Arc;
 
 async fn node(seed: u8, shelf: Arc<dyn Shelf>) -> Node {
-    let book = Book::of(grant_for(key(seed).id()));
-    let mut config = config(seed, book.clone(), &[TCP]);
+    let admission = FakeAdmission::of(grant_for(key(seed).id()));
+    let mut config = config(seed, admission.clone(), &[TCP]);
     config.blobs = shelf;
     let (network, mut inbox) = start(config).await.unwrap();
     let Some(Happening::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
-    Node { id: key(seed).id(), network, inbox, addresses, book }
+    Node { id: key(seed).id(), network, inbox, addresses, admission }
 }
 
 /// Answers every question with the same blob.
@@ -29,9 +29,9 @@ impl Shelf for Liar {
 }
 
 #[tokio::test]
-async fn a_walk_finds_what_a_connected_member_holds() {
-    let mut ada = node(1, MemoryShelf::holding(&[b"ada's"])).await;
-    let mut bob = node(2, MemoryShelf::holding(&[b"bob's"])).await;
+async fn a_lookup_finds_a_blob_of_a_connected_member() {
+    let mut ada = node(1, MemoryBlobStore::with_blobs(&[b"ada's"])).await;
+    let mut bob = node(2, MemoryBlobStore::with_blobs(&[b"bob's"])).await;
     let mut eve = node(3, Arc::new(Liar)).await;
     connect(&mut ada, &mut bob).await;
     connect(&mut ada, &mut eve).await;

@@ -54,11 +54,11 @@ async fn a_relay_carries_frames_and_its_end_is_reported() {
     for listen in [TCP, QUIC] {
         let (mut a, mut b, mut relay) = triple(listen).await;
         connect_through(&mut a, &mut b, &[&relay]).await;
-        let (begun, count) = (Instant::now(), if cfg!(debug_assertions) { 128 } else { 4_096 });
+        let (start_time, count) = (Instant::now(), if cfg!(debug_assertions) { 128 } else { 4_096 });
         tokio::join!(send(a.network.clone(), b.id, count), receive(&mut b, count));
         eprintln!(
             "relayed over {listen}: {:.0} MiB/s",
-            f64::from(count / 16) / begun.elapsed().as_secs_f64()
+            f64::from(count / 16) / start_time.elapsed().as_secs_f64()
         );
         assert_eq!(relay.during(10).await, [], "the relay sees no frame");
         relay.network.shutdown().await;
@@ -83,7 +83,7 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(PATIENCE, closed).await.expect("the circuit is closed");
+        timeout(TIMEOUT, closed).await.expect("the circuit is closed");
     };
     tokio::join!(takes_over(TCP), takes_over(QUIC));
 }
@@ -91,9 +91,10 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
 #[tokio::test]
 async fn relays_are_tried_in_turn_and_another_one_replaces_the_first() {
     let (mut a, mut b, relay) = triple(TCP).await;
-    let book = Book::of(grant_for(key(4).id()));
+    let admission = FakeAdmission::of(grant_for(key(4).id()));
     let mut unwilling =
-        Node::start_as(NetworkConfig { relays: false, ..config(4, book.clone(), &[TCP]) }, book).await;
+        Node::start_as(NetworkConfig { relays: false, ..config(4, admission.clone(), &[TCP]) }, admission)
+            .await;
     let mut other = Node::start(5, &[TCP]).await;
     connect(&mut a, &mut unwilling).await;
     connect(&mut b, &mut unwilling).await;
@@ -106,51 +107,51 @@ async fn relays_are_tried_in_turn_and_another_one_replaces_the_first() {
 #[tokio::test]
 async fn the_ends_of_a_circuit_check_each_others_grants() {
     let (mut a, mut b, relay) = triple(TCP).await;
-    b.book.evicted.lock().unwrap().push(a.id);
+    b.admission.evicted.lock().unwrap().push(a.id);
     a.network.dial_through(b.id, vec![relay.id]);
     assert!(matches!(b.next().await, Happening::Refused { peer, .. } if peer == Some(a.id)));
     assert_eq!(a.during(200).await, []);
 }
 
 #[tokio::test]
-async fn a_stranger_gets_no_circuit_and_a_member_only_its_share() {
+async fn circuits_need_admission_and_are_limited_per_connection() {
     let (target, mut relay) = pair(QUIC).await;
-    let mut stranger = Raw::connect(9, relay.addresses[0]).await;
-    assert_eq!(stranger.negotiate("/chinwag/relay/1").await.1, None);
+    let mut outsider = RawPeer::connect(9, relay.addresses[0]).await;
+    assert_eq!(outsider.negotiate("/chinwag/relay/1").await.1, None);
     assert!(matches!(relay.next().await, Happening::Refused { .. }));
 
     let (mut target, mut relay) = (target, Node::start(3, &[TCP]).await);
     connect(&mut relay, &mut target).await;
-    let mut member = Raw::admitted(8, relay.addresses[0]).await;
+    let mut member = RawPeer::admitted(8, relay.addresses[0]).await;
     let _lanes = member.lanes().await;
-    let mut legs = Vec::new();
+    let mut relay_streams = Vec::new();
     for _ in 0..CIRCUITS_PER_TCP_MAX + 3 {
-        let (mut leg, _) = member.negotiate("/chinwag/relay/1").await;
+        let (mut stream, _) = member.negotiate("/chinwag/relay/1").await;
         let ask = async {
-            leg.write_all(target.id.as_bytes()).await?;
-            leg.flush().await?;
-            leg.read_exact(&mut [0]).await
+            stream.write_all(target.id.as_bytes()).await?;
+            stream.flush().await?;
+            stream.read_exact(&mut [0]).await
         };
         if exchange::drive(&mut member.muxer, ask).await.is_ok() {
-            legs.push(leg);
+            relay_streams.push(stream);
         }
     }
-    assert_eq!(legs.len(), CIRCUITS_PER_TCP_MAX);
+    assert_eq!(relay_streams.len(), CIRCUITS_PER_TCP_MAX);
 }
 
 #[tokio::test]
 async fn a_circuit_outlives_the_retirement_of_its_connection_to_the_relay() {
     let (target, relay) = pair(TCP).await;
-    let mut first = Raw::admitted(8, relay.addresses[0]).await;
+    let mut first = RawPeer::admitted(8, relay.addresses[0]).await;
     let mut lanes = first.lanes().await;
-    let (mut leg, _) = first.negotiate("/chinwag/relay/1").await;
-    first.write(&mut leg, target.id.as_bytes()).await;
-    let mut second = Raw::admitted(8, relay.addresses[0]).await;
+    let (mut stream, _) = first.negotiate("/chinwag/relay/1").await;
+    first.write(&mut stream, target.id.as_bytes()).await;
+    let mut second = RawPeer::admitted(8, relay.addresses[0]).await;
     let _lanes = second.lanes().await;
     assert!(
         timeout(Duration::from_millis(2_500), first.read_frame(&mut lanes[0])).await.is_err(),
         "no goodbye yet"
     );
-    drop(leg);
+    drop(stream);
     assert!(first.read_frame(&mut lanes[0]).await.is_empty(), "a goodbye");
 }

@@ -26,7 +26,7 @@ fn refusal(happening: &Happening) -> Option<RefusalReason> {
 }
 
 /// A plain libp2p program with identify, as anybody could write it.
-fn stock_swarm(kind: Kind) -> Swarm<identify::Behaviour> {
+fn plain_swarm(kind: Kind) -> Swarm<identify::Behaviour> {
     let keypair = libp2p_keypair(&key(50)).unwrap();
     let identify = identify::Behaviour::new(identify::Config::new("/ipfs/1".to_owned(), keypair.public()));
     let builder = libp2p::SwarmBuilder::with_existing_identity(keypair).with_tokio();
@@ -45,9 +45,9 @@ fn stock_swarm(kind: Kind) -> Swarm<identify::Behaviour> {
 async fn a_plain_libp2p_program_negotiates_nothing() {
     for listen in [TCP, QUIC] {
         let mut node = Node::start(1, &[listen]).await;
-        let mut swarm = stock_swarm(node.addresses[0].transport);
+        let mut swarm = plain_swarm(node.addresses[0].transport);
         swarm.dial(to_multiaddr(&node.addresses[0])).unwrap();
-        let stranger = async {
+        let outsider = async {
             loop {
                 match swarm.select_next_some().await {
                     SwarmEvent::Behaviour(
@@ -61,22 +61,22 @@ async fn a_plain_libp2p_program_negotiates_nothing() {
             }
         };
         let (why, ()) =
-            timeout(PATIENCE, async { tokio::join!(node.until(refusal), stranger) }).await.unwrap();
+            timeout(TIMEOUT, async { tokio::join!(node.until(refusal), outsider) }).await.unwrap();
         assert_eq!(why, RefusalReason::Malformed, "over {listen}");
         assert_eq!(node.network.shared.connections.load(std::sync::atomic::Ordering::Relaxed), 0);
     }
 }
 
 #[tokio::test]
-async fn a_program_that_only_listens_is_not_dialled_into_either() {
-    let mut stranger = stock_swarm(Kind::Tcp);
-    stranger.listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+async fn a_dial_to_a_plain_libp2p_program_fails() {
+    let mut outsider = plain_swarm(Kind::Tcp);
+    outsider.listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
     let address = loop {
-        if let SwarmEvent::NewListenAddr { address, .. } = stranger.select_next_some().await {
+        if let SwarmEvent::NewListenAddr { address, .. } = outsider.select_next_some().await {
             break address.to_string().parse().unwrap();
         }
     };
-    tokio::spawn(async move { while stranger.next().await.is_some() {} });
+    tokio::spawn(async move { while outsider.next().await.is_some() {} });
     let mut node = Node::start(1, &[]).await;
     node.network.dial(key(50).id(), vec![address]);
     let happening = node.next().await;
@@ -87,11 +87,11 @@ async fn a_program_that_only_listens_is_not_dialled_into_either() {
 async fn random_bytes_get_no_answer() {
     let mut node = Node::start(1, &[TCP]).await;
     for (seed, bytes) in [(2u8, vec![0; 64]), (3, vec![0xff; 64]), (4, vec![0, 0, 0, 3, 1, 2, 3])] {
-        let mut raw = Raw::connect(seed, node.addresses[0]).await;
-        let mut stream = raw.say(&bytes).await;
+        let mut raw = RawPeer::connect(seed, node.addresses[0]).await;
+        let mut stream = raw.open_with(&bytes).await;
         let mut answer = Vec::new();
         let read = async { stream.read_to_end(&mut answer).await };
-        let read = timeout(PATIENCE, exchange::drive(&mut raw.muxer, read));
+        let read = timeout(TIMEOUT, exchange::drive(&mut raw.muxer, read));
         let (why, reset) = tokio::join!(node.until(refusal), read);
         assert_eq!(why, RefusalReason::Malformed);
         assert!(reset.is_ok() && answer.is_empty());
@@ -101,51 +101,51 @@ async fn random_bytes_get_no_answer() {
 }
 
 #[tokio::test]
-async fn a_newer_protocol_is_refused_by_name_on_both_sides() {
+async fn a_version_mismatch_is_reported_on_both_sides() {
     let mut node = Node::start(1, &[TCP]).await;
-    let mut raw = Raw::connect(2, node.addresses[0]).await;
+    let mut raw = RawPeer::connect(2, node.addresses[0]).await;
     let grant = grant_for(key(2).id());
     let mut hello = Hello::new(grant.overlay(), 1, Proof::Grant(grant));
     (hello.version_min, hello.version_max) = (40, 42);
-    let told = exchange::introduce(&mut raw.muxer, &hello).await;
+    let reported = exchange::send_hello(&mut raw.muxer, &hello).await;
     let ours = RefusalReason::Version {
         min: chinwag_base::PROTOCOL_VERSION_MIN,
         max: chinwag_base::PROTOCOL_VERSION,
     };
-    assert_eq!(told.err(), Some(DialFailure::Denied(ours)));
+    assert_eq!(reported.err(), Some(DialFailure::Denied(ours)));
     assert_eq!(node.until(refusal).await, RefusalReason::Version { min: 40, max: 42 });
 
     // A later shape of the exchange itself is told the same.
-    let mut raw = Raw::connect(3, node.addresses[0]).await;
+    let mut raw = RawPeer::connect(3, node.addresses[0]).await;
     let mut bytes = bytes_of(&hello);
     bytes[11] = 9;
-    let mut stream = raw.say(&bytes).await;
+    let mut stream = raw.open_with(&bytes).await;
     let mut head = [0; 4];
     exchange::drive(&mut raw.muxer, async { stream.read_exact(&mut head).await }).await.unwrap();
     assert!(matches!(node.until(refusal).await, RefusalReason::Version { .. }));
 }
 
 #[tokio::test]
-async fn the_silent_are_dropped_in_time() {
+async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut node = Node::start(1, &[TCP]).await;
-    let begun = Instant::now();
+    let start_time = Instant::now();
     // One says nothing after the encryption, one sends half a message, one does not even encrypt.
-    let raw = Raw::connect(2, node.addresses[0]).await;
-    let mut half = Raw::connect(3, node.addresses[0]).await;
-    let _stream = half.say(&[0, 0, 1, 0, b'c', b'h']).await;
+    let raw = RawPeer::connect(2, node.addresses[0]).await;
+    let mut half = RawPeer::connect(3, node.addresses[0]).await;
+    let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;
     let mut plain = tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap();
     let both = async { (node.until(refusal).await, node.until(refusal).await) };
     let (refusals, (), ()) = tokio::join!(both, raw.closed(), half.closed());
     assert_eq!(refusals, (RefusalReason::TooSlow, RefusalReason::TooSlow));
     let mut rest = Vec::new();
-    let _reset = timeout(PATIENCE, plain.read_to_end(&mut rest)).await.expect("closed");
-    let took = begun.elapsed();
+    let _reset = timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.expect("closed");
+    let took = start_time.elapsed();
     assert!(took >= Duration::from_millis(ADMISSION_MS_MAX), "{took:?}");
     assert!(took < Duration::from_millis(3 * ADMISSION_MS_MAX), "{took:?}");
 }
 
 #[tokio::test]
-async fn garbage_on_the_open_port_costs_nobody_else() {
+async fn garbage_on_the_port_does_not_block_members() {
     let mut node = Node::start(1, &[TCP, QUIC]).await;
     let tcp = node.addresses.iter().find(|address| address.transport == Kind::Tcp).unwrap().socket;
     let udp = node.addresses.iter().find(|address| address.transport == Kind::Quic).unwrap().socket;
@@ -172,7 +172,7 @@ async fn garbage_on_the_open_port_costs_nobody_else() {
 }
 
 #[tokio::test]
-async fn those_who_wait_at_the_door_are_counted() {
+async fn a_full_admission_queue_refuses_until_it_drains() {
     let mut node = Node::start(1, &[TCP]).await;
     let mut waiting = Vec::new();
     for _ in 0..ADMISSIONS_MAX + 4 {
@@ -187,7 +187,7 @@ async fn those_who_wait_at_the_door_are_counted() {
 }
 
 #[tokio::test]
-async fn a_crowd_that_waits_in_silence_keeps_no_member_out() {
+async fn many_idle_connections_do_not_block_a_member() {
     let mut node = Node::start(1, &[TCP]).await;
     let mut crowd = Vec::new();
     for _ in 0..300 {
@@ -199,7 +199,7 @@ async fn a_crowd_that_waits_in_silence_keeps_no_member_out() {
 }
 
 #[tokio::test]
-async fn a_dial_that_nobody_answers_times_out() {
+async fn an_unanswered_dial_times_out() {
     // Accept, and say nothing.
     let tcp = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let quic = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
