@@ -1,7 +1,7 @@
-//! How many strangers stand at the open door, and how many are inside.
+//! Connection limits of the gateway.
 //!
-//! A behaviour that speaks nothing and only counts: all connections, those still being encrypted, those of one peer and
-//! those from one IP address. And it lets the swarm dial nobody: the door answers, it does not call.
+//! A behaviour without protocols. It limits connections in total, in their handshake, per peer and per IP address, and
+//! denies all dials.
 
 use super::refusals::Reason;
 use crate::net::transport::from_multiaddr;
@@ -20,7 +20,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::task::{Context, Poll};
 
-const NO_DIALS: &str = "the open door dials nobody";
+const NO_DIALS: &str = "the gateway never dials";
 
 /// All connections, each with its IP address, and with its peer once it is encrypted.
 #[derive(Default)]
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(limits.establish(at, one), Ok(()));
         limits.0.retain(|id, _| *id == at);
 
-        // One peer, then one address, then all.
+        // The limit per peer, then per IP address, then in total.
         let mut establish =
             |n: usize, ip, peer| limits.add_pending(id(n), ip).and_then(|()| limits.establish(id(n), peer));
         for n in 1..DOOR_CONNECTIONS_PER_PEER_MAX {

@@ -1,9 +1,7 @@
-//! The open door: a swarm of its own, for programs that are no members.
+//! The Kademlia gateway (`--open`): a separate swarm for libp2p programs that aren't members.
 //!
-//! It has a key of its own, so that nobody mistakes it for the node: what the door signs or serves says nothing about
-//! membership. Behind it there are identify, ping and Kademlia, and nothing else; it answers and never dials. Its routing
-//! table stays empty, so it lists no closer peers: members are nobody's business outside, and where other members'
-//! doors are is not announced yet.
+//! It has its own key, so that its peer id can't be mistaken for a member's. It serves only identify, ping and
+//! Kademlia, and never dials. Its routing table stays empty, so it reveals no members as closer peers.
 
 use super::Shelf;
 use super::connection_limits::ConnectionLimits;
@@ -26,10 +24,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// How long a stranger may take to encrypt its connection.
+/// Timeout for the encryption handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
 
-/// A running door. It closes with [`Door::close`], or when it is dropped.
+/// A running gateway. It stops on [`Door::close`] or when dropped.
 pub(crate) struct Door {
     me: PeerId,
     refusals: Refusals,
@@ -38,7 +36,7 @@ pub(crate) struct Door {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the task tells the status.
+/// State that the task updates and [`Door::status`] reads.
 struct Shared {
     listening: Mutex<Listening>,
     established: AtomicUsize,
@@ -46,7 +44,7 @@ struct Shared {
 
 #[derive(NetworkBehaviour)]
 struct Behaviour {
-    // First, so that nothing is made for a connection that is not let in.
+    // First, so that no handler is created for a refused connection.
     limits: ConnectionLimits,
     identify: identify::Behaviour,
     ping: ping::Behaviour,
@@ -93,7 +91,7 @@ impl Door {
         Ok(door)
     }
 
-    /// What `GET /v1/status` says of the door.
+    /// The gateway's part of `GET /v1/status`.
     pub(crate) fn status(&self) -> OpenDoor {
         let listening = lock(&self.shared.listening);
         let usable = listening.addresses().filter(|address| address.is_usable());
@@ -119,7 +117,7 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
     let transport = transport_with_stream_limit(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
-    // A stranger that opens a socket and says nothing must not keep its place.
+    // Without a timeout, a silent client would keep its connection slot.
     let transport = libp2p::core::transport::timeout::TransportTimeout::new(
         transport,
         Duration::from_millis(HANDSHAKE_MS_MAX),
@@ -144,7 +142,7 @@ impl Task {
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
-                // True, or nobody holds the door any more.
+                // Also resolves when the handle is dropped.
                 _ = stopped.wait_for(|stop| *stop) => return,
             }
         }

@@ -19,14 +19,14 @@ pub(crate) fn members(me: PeerId, blobs: Arc<dyn Shelf>) -> NoDialKad {
 }
 
 impl NoDialKad {
-    /// A member is connected: walks may ask it, and others are told of it.
+    /// Adds a connected member to the routing table.
     pub(crate) fn add_member(&mut self, peer: NodeId, address: Multiaddr) {
         if let Some(peer) = to_peer(&peer) {
             self.kad.add_address(&peer, address);
         }
     }
 
-    /// A member is not connected any more.
+    /// Removes a disconnected member from the routing table.
     pub(crate) fn remove_member(&mut self, peer: NodeId) {
         if let Some(peer) = to_peer(&peer) {
             self.kad.remove_peer(&peer);
@@ -34,15 +34,15 @@ impl NoDialKad {
     }
 }
 
-/// What a walk for a blob found.
+/// Receives the result of a lookup.
 pub(crate) type LookupReply = oneshot::Sender<Option<Vec<u8>>>;
 
-/// The walks under way, each with the one who waits for it.
+/// Running lookups, each with its blob and reply channel.
 #[derive(Default)]
 pub(crate) struct Lookups(HashMap<QueryId, (BlobHash, LookupReply)>);
 
 impl Lookups {
-    /// Looks for a blob here and then at the members that are nearest to it. Finds nothing if too many walks are under way.
+    /// Looks for a blob locally, then at the nearest members. At the limit of lookups it drops the reply channel.
     pub(crate) fn start(&mut self, kad: &mut NoDialKad, hash: BlobHash, found: LookupReply) {
         if self.0.len() < KAD_WALKS_MAX {
             let key = RecordKey::from(DhtKey::Blob(hash).to_bytes());
@@ -50,7 +50,7 @@ impl Lookups {
         }
     }
 
-    /// Takes what a walk tells. The first copy with the right hash ends it; a wrong one is passed over.
+    /// Handles the progress of a lookup. The first copy with the right hash ends it; others are ignored.
     pub(crate) fn on_event(&mut self, kad: &mut NoDialKad, event: Event) {
         let Event::OutboundQueryProgressed { id, result: QueryResult::GetRecord(result), step, .. } = event
         else {
@@ -66,7 +66,6 @@ impl Lookups {
             return;
         }
         if let Some((_, found)) = self.0.remove(&id) {
-            // Whoever asked may have gone away.
             let _cancelled = found.send(bytes);
         }
         if let Some(mut query) = kad.kad.query_mut(&id) {

@@ -39,18 +39,18 @@ use libp2p::kad;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// What both swarms speak. Not IPFS's name: its records and ours would refuse each other.
+/// The protocol name of both swarms. It differs from IPFS's, whose records have another format.
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/chinwag/kad/1.0.0");
-/// A peer that does not answer for this long is passed over. A member's round trip is far below it.
+/// Timeout of one request, far above a member's round trip.
 const REQUEST_MS_MAX: u64 = 1_000;
-/// How long a whole walk may take.
+/// Timeout of a whole lookup.
 const LOOKUP_MS_MAX: u64 = 5_000;
-/// Owners of a record, which are also the peers that a walk looks for.
+/// The number of owners of a record, and so of the peers that a lookup searches for.
 const REPLICATION: NonZeroUsize =
     NonZeroUsize::new(chinwag_dht::OWNERS_DEFAULT).expect("a record has owners");
 
-/// The settings that both swarms share. Nothing in them runs by itself: the overlay hands records over, so Kademlia's own
-/// republishing is off, and so is its periodic bootstrap.
+/// The settings of both swarms. All background jobs are off: the overlay hands off records itself, and membership
+/// fills the routing table.
 fn config() -> kad::Config {
     let mut config = kad::Config::new(PROTOCOL);
     config

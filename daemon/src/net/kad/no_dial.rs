@@ -25,7 +25,7 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId};
 use std::task::{Context, Poll};
 
-/// What Kademlia tells its handlers: a public type in a private module. It is the same for every store.
+/// Kademlia's message to its handlers. libp2p-kad doesn't export the type, which is the same for every store.
 type ToHandler = THandlerInEvent<Behaviour<MemoryStore>>;
 
 /// Kademlia in server mode that never dials.
@@ -41,7 +41,7 @@ impl NoDialKad {
         NoDialKad { kad }
     }
 
-    /// Ends the walks that nobody asked for. Whether there was one.
+    /// Cancels automatic bootstraps. Returns whether there was one.
     fn cancel_bootstraps(&mut self) -> bool {
         let mut found = false;
         for mut query in self.kad.iter_queries_mut() {
@@ -79,7 +79,7 @@ impl NetworkBehaviour for NoDialKad {
         self.kad.handle_established_outbound_connection(id, peer, to, role, port)
     }
 
-    // `handle_pending_outbound_connection` is not passed on: the addresses of a dial are the dialler's alone.
+    // `handle_pending_outbound_connection` isn't delegated, so that Kademlia adds no addresses to a dial.
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         if !matches!(event, FromSwarm::NewListenAddr(_)) {
@@ -97,7 +97,7 @@ impl NetworkBehaviour for NoDialKad {
             let polled = self.kad.poll(cx);
             let cancelled = self.cancel_bootstraps();
             match polled {
-                // What was cut short is to be cleaned up.
+                // Polls again, so that Kademlia removes the cancelled queries.
                 Poll::Pending if cancelled => {}
                 Poll::Ready(ToSwarm::Dial { opts }) => {
                     let failure = DialFailure {

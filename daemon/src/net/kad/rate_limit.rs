@@ -1,7 +1,7 @@
-//! How much each guest may do within a minute.
+//! Rate limits for external clients, per peer and in total.
 //!
-//! A window that starts over, rather than a bucket that refills: one map, cleared once a minute, bounds what strangers with
-//! ever new keys can make us remember. At its edge a guest may do twice as much within a minute, which is still a bound.
+//! It uses a fixed window instead of token buckets: one map, cleared every minute, bounds the memory that clients with
+//! ever new keys can use. Across the boundary of two windows a client can reach twice its rate.
 
 use chinwag_base::limits::{
     DOOR_FETCHES_PER_MINUTE_MAX, DOOR_GETS_PER_MINUTE_MAX, DOOR_METERED_MAX,
@@ -21,7 +21,7 @@ struct Usage {
     sent_bytes: u64,
 }
 
-/// Puts, questions and answers of the present minute.
+/// Usage within the current window.
 pub(super) struct RateLimiter {
     since: Instant,
     all: Usage,
@@ -33,14 +33,14 @@ impl RateLimiter {
         RateLimiter { since: now, all: Usage::default(), peers: BTreeMap::new() }
     }
 
-    /// Whether a question of `peer` may be passed on to the overlay now; it is counted if so.
+    /// Counts a fetch from the overlay for `peer`. Returns false at a limit.
     pub(super) fn allow_fetch(&mut self, peer: PeerId, now: Instant) -> bool {
         let (peer_max, all_max) = (DOOR_PEER_FETCHES_PER_MINUTE_MAX, DOOR_FETCHES_PER_MINUTE_MAX);
         self.allow(peer, now, |used| &mut used.fetches, peer_max, all_max)
     }
 
-    /// Whether a question of `peer` is looked up now; it is counted if so. How long the answer is shows only then, so the
-    /// last one may go beyond the bound on bytes.
+    /// Counts a get by `peer`. Returns false at a limit. The response's size isn't known yet, so the last one may
+    /// exceed the limit on bytes.
     pub(super) fn allow_get(&mut self, peer: PeerId, now: Instant) -> bool {
         let (peer_max, all_max) = (DOOR_PEER_GETS_PER_MINUTE_MAX, DOOR_GETS_PER_MINUTE_MAX);
         let sent_bytes = self.peers.get(&peer).map_or(0, |used| used.sent_bytes);
@@ -50,7 +50,7 @@ impl RateLimiter {
         (has_window_ended || !is_full) && self.allow(peer, now, |used| &mut used.gets, peer_max, all_max)
     }
 
-    /// An answer of so many bytes goes out to `peer`, which may ask.
+    /// Counts the bytes of a response to `peer`.
     pub(super) fn count_sent(&mut self, peer: PeerId, bytes: usize) {
         self.all.sent_bytes += bytes as u64;
         if let Some(used) = self.peers.get_mut(&peer) {
@@ -115,12 +115,12 @@ mod tests {
         assert!(limiter.allow_fetch(ada, start), "fetches have their own limit");
         assert!(limiter.allow_get(bob, start));
         limiter.count_sent(bob, DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX as usize);
-        assert!(!limiter.allow_get(bob, start), "bob has had enough");
+        assert!(!limiter.allow_get(bob, start), "bob is at his limit");
         let cyd = PeerId::random();
-        assert!(limiter.allow_get(cyd, start), "others have not");
+        assert!(limiter.allow_get(cyd, start), "other clients are not");
         limiter.count_sent(cyd, DOOR_SENT_BYTES_PER_MINUTE_MAX as usize);
-        assert!(!limiter.allow_get(PeerId::random(), start), "all have");
-        assert!(limiter.allow_get(bob, start + WINDOW), "until the next minute");
+        assert!(!limiter.allow_get(PeerId::random(), start), "the total is at its limit");
+        assert!(limiter.allow_get(bob, start + WINDOW), "the next window resets the limits");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Programs at the open door, in libp2p's own Rust, and members that walk.
+//! Tests of the gateway, with rust-libp2p as the external client.
 
 use super::PROTOCOL;
 use super::blob_store::Shelf;
@@ -21,10 +21,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Far above what anything takes, far below what a person waits.
+/// The timeout of every wait, generous for a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A record store in memory, which remembers what it was asked to fetch.
+/// An in-memory blob store that records the requested fetches.
 #[derive(Default)]
 pub(crate) struct MemoryBlobStore {
     records: Mutex<BTreeMap<RecordKey, DhtRecord>>,
@@ -66,7 +66,7 @@ async fn open(shelf: Arc<MemoryBlobStore>) -> (Door, EventSink) {
     (door.unwrap_or_else(|failure| panic!("{failure}")), events)
 }
 
-/// A foreign program: libp2p over TCP with Kademlia as a client.
+/// An external client: libp2p over TCP, with Kademlia in client mode.
 struct Client {
     swarm: Swarm<kad::Behaviour<MemoryStore>>,
 }
@@ -96,7 +96,7 @@ impl Client {
         Client { swarm: Swarm::new(transport, kad, me, config) }
     }
 
-    /// Connects to the door; why not, if it does not come to it.
+    /// Connects to the gateway.
     async fn dial(&mut self, door: &Door) -> Result<(), String> {
         let tcp = door.status().addresses.into_iter().find(|address| address.contains("/tcp/")).unwrap();
         let address: Multiaddr = tcp.parse().unwrap();
@@ -119,10 +119,11 @@ impl Client {
                 }
             }
         };
-        timeout(TIMEOUT, search).await.expect("what is waited for happens")
+        timeout(TIMEOUT, search).await.expect("the event in time")
     }
 
-    /// The first progress of a query that `wanted` takes: its id, its result, and whether that is the last one.
+    /// Waits for the first query result that `wanted` accepts. It gets the query's id, the result, and whether it is
+    /// the last.
     async fn answer<T>(&mut self, wanted: impl Fn(QueryId, QueryResult, bool) -> Option<T>) -> T {
         self.until(|event| match event {
             SwarmEvent::Behaviour(kad::Event::OutboundQueryProgressed { id, result, step, .. }) => {
@@ -201,7 +202,7 @@ async fn a_miss_fetches_a_blob_but_never_a_cell() {
     assert_eq!(ada.get(&name(b"elsewhere")).await, None);
     assert_eq!(ada.get(b"/chinwag/cell/greeting").await, None);
     assert_eq!(*shelf.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
-    // The overlay has answered, and the second question finds it.
+    // The fetch completes, and the second get finds the blob.
     shelf.insert(b"elsewhere");
     assert_eq!(ada.get(&name(b"elsewhere")).await.as_deref(), Some(&b"elsewhere"[..]));
     door.close().await;

@@ -2,7 +2,7 @@
 //!
 //! The socket is bound to the group's address, not to every address: it then gets multicasts alone and never takes a
 //! unicast answer from another program of this machine that speaks mDNS (avahi, systemd-resolved), with which it shares
-//! the port. Multicasts of these groups are not forwarded by routers, so what is heard comes from this very network.
+//! the port. Multicasts of these groups are not forwarded by routers, so all packets come from the local network.
 
 use crate::net::transport::interfaces_v6;
 use chinwag_base::Address;
@@ -20,18 +20,18 @@ const PORT: u16 = 5353;
 /// Required by RFC 6762, section 11: a receiver can see that the packet has passed no router.
 const HOPS: u32 = 255;
 
-/// An address on which members are looked for.
+/// An mDNS socket for one of our IP addresses.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) ip: IpAddr,
-    /// What we announce here: where we listen on this very address.
+    /// Our listening addresses with this IP address, which the link announces.
     pub(crate) addresses: Vec<Address>,
     pub(crate) socket: UdpSocket,
     group: SocketAddr,
     /// When an answer is due, if one is.
     pub(crate) answer_at: Option<Instant>,
     pub(crate) answered: Option<Instant>,
-    /// Unasked announcements that are still to come.
+    /// Unsolicited announcements that remain to be sent.
     pub(crate) unasked: u32,
 }
 
@@ -47,7 +47,7 @@ impl Link {
         Ok(Link { ip, addresses, socket, group, answer_at: None, answered: None, unasked: 0 })
     }
 
-    /// Sends without waiting: what does not fit into the socket's buffer is lost, as any datagram may be.
+    /// Sends without blocking. The packet is dropped if the socket's buffer is full.
     pub(crate) fn send(&self, packet: &[u8]) -> io::Result<()> {
         match self.socket.try_send_to(packet, self.group) {
             Ok(_) => Ok(()),
@@ -71,7 +71,7 @@ fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
     share_port(&socket)?;
     let group = SocketAddrV4::new(GROUP_V4, PORT);
     socket.bind(&group.into())?;
-    // Otherwise it would hear what other sockets of this machine have joined on other interfaces.
+    // Otherwise it would receive the groups that other sockets have joined on other interfaces.
     #[cfg(target_os = "linux")]
     socket.set_multicast_all_v4(false)?;
     socket.join_multicast_v4(&GROUP_V4, &ip)?;
@@ -107,8 +107,7 @@ fn share_port(socket: &Socket) -> io::Result<()> {
     Ok(())
 }
 
-/// Our addresses by the IP address that they share, without those that mean nothing to another machine. Nothing here: we
-/// are on no network.
+/// Groups our addresses by IP address, without those that are useless to other machines.
 pub(crate) fn by_ip(addresses: &[Address]) -> BTreeMap<IpAddr, Vec<Address>> {
     let mut links: BTreeMap<IpAddr, Vec<Address>> = BTreeMap::new();
     for address in addresses.iter().filter(|a| a.is_usable() && !a.is_loopback()) {
@@ -143,7 +142,7 @@ mod tests {
             ["10.0.0.1", "169.254.3.4", "fd00::1"]
         );
         assert_eq!(links[&IpAddr::from([10, 0, 0, 1])], addresses[1..3]);
-        assert!(by_ip(&addresses[..1]).is_empty(), "loopback alone is silent");
+        assert!(by_ip(&addresses[..1]).is_empty(), "loopback has no link");
         let many: Vec<Address> =
             (0..=255).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().unwrap()).collect();
         assert_eq!(by_ip(&many).len(), LAN_LINKS_MAX);

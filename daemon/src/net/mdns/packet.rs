@@ -14,7 +14,7 @@ use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, ResourceRecord, TYPE, header_buffer,
 };
 
-/// How long others may believe an answer, in seconds: what RFC 6762, section 10, has for records that name a host.
+/// The TTL of an announcement in seconds, as RFC 6762, section 10, recommends for records that name a host.
 const TTL_S: u32 = 120;
 const ATTRIBUTE: &str = "dnsaddr";
 
@@ -23,7 +23,7 @@ const ATTRIBUTE: &str = "dnsaddr";
 pub(crate) struct Service(Name<'static>);
 
 impl Service {
-    /// The overlay's name on the network: computed from the overlay's id, which cannot be computed from it.
+    /// The service name of an overlay: a one-way hash of its id.
     pub(crate) fn of(overlay: OverlayId) -> Self {
         let fingerprint = Digest::of("chinwag lan 1", overlay.as_bytes()).to_bytes();
         let name = format!("_p2p-{}._udp.local", crate::store::data_dir::hex(&fingerprint));
@@ -36,12 +36,12 @@ impl Service {
     }
 }
 
-/// What a packet of our service says.
+/// A packet of our service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// Who is there?
+    /// A query for all members.
     Question,
-    /// This member is, at these addresses.
+    /// One member's response.
     Announcement(Announcement),
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn question(service: &Service) -> Vec<u8> {
     bytes_of(&packet)
 }
 
-/// The answer. `instance` is a word of this process life that says nothing else.
+/// Encodes an announcement. `instance` is a random label of this process.
 pub(crate) fn announcement(service: &Service, instance: &str, announced: &Announcement) -> Vec<u8> {
     let owner = format!("{instance}.{}", service.name());
     let owner = Name::new_unchecked(&owner);
@@ -83,7 +83,7 @@ fn bytes_of(packet: &Packet) -> Vec<u8> {
     packet.build_bytes_vec().expect("bytes, because a vector takes all that is written")
 }
 
-/// What a packet says of this service; nothing if it is about something else, or broken.
+/// Parses a packet. `None` if it is malformed or belongs to another service.
 pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     use header_buffer::{additional_records, answers, name_servers, questions};
     let counts = [questions(bytes), answers(bytes), name_servers(bytes), additional_records(bytes)];
@@ -102,14 +102,14 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     let mut addresses = Vec::new();
     let mut peer = None;
     for record in packet.answers.iter().chain(&packet.name_servers).chain(&packet.additional_records) {
-        // An instance of our service: one label before its name. Time zero takes a name back.
+        // An instance name has one label before the service name. A TTL of zero withdraws it.
         let is_ours = record.name.is_subdomain_of(&service.0) && record.name.get_labels().len() == 4;
         let RData::TXT(texts) = &record.rdata else { continue };
         if !is_ours || record.ttl == 0 {
             continue;
         }
         for (of, address) in texts.iter_raw().filter_map(address_in) {
-            // One member speaks for itself only.
+            // Only the addresses of the first peer count.
             if *peer.get_or_insert(of) == of
                 && addresses.len() < LAN_ADDRESSES_MAX
                 && !addresses.contains(&address)
@@ -121,7 +121,7 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     Some(Message::Announcement(Announcement { peer: peer?, addresses }))
 }
 
-/// `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`. What no other machine could use is left out.
+/// Parses `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`. `None` for an address that other machines can't use.
 fn address_in((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
     let text = std::str::from_utf8(value.filter(|_| name == ATTRIBUTE.as_bytes())?).ok()?;
     let (address, peer) = text.rsplit_once("/p2p/")?;
@@ -232,7 +232,7 @@ mod tests {
         };
         let expected = Announcement { peer: me, addresses: vec!["/ip4/10.0.0.1/tcp/1".parse().unwrap()] };
         assert_eq!(read(&packet(TTL_S), &service(1)), Some(Message::Announcement(expected)));
-        assert_eq!(read(&packet(0), &service(1)), None, "taken back");
+        assert_eq!(read(&packet(0), &service(1)), None, "withdrawn");
     }
 
     proptest! {

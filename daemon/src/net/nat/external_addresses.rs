@@ -2,7 +2,7 @@
 //!
 //! Each peer across the internet reports the address from which our packets reach it, as a STUN server does (RFC 8489). QUIC is
 //! dialled from the listening port, so behind a NAT that uses one public port for all destinations (RFC 4787, section 4.1), other
-//! members can dial that *seen address*. A peer that lies causes dials that fail.
+//! members can dial that *observed address*. A peer that lies causes dials that fail.
 
 use chinwag_api::ReachKind;
 use chinwag_base::address::{self, Network, Transport};
@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// How long a sighting outlives the connection to its peer, which may be restarting.
+/// Lifetime of an observation after its peer disconnects: the peer may only be restarting.
 const OBSERVATION_TTL: Duration = Duration::from_secs(60);
-/// Minimum time between two changes of the seen addresses: each one is gossiped to all members.
+/// Minimum time between two changes of the observed addresses: each one is gossiped to all members.
 const CHANGE_INTERVAL_MIN: Duration = Duration::from_secs(30);
-/// Seen addresses of one IP family: a machine may have two uplinks.
+/// Observed addresses of one IP family: a machine may have two uplinks.
 const OBSERVED_MAX: usize = 2;
 
 /// The state of the port mapping.
@@ -27,11 +27,11 @@ pub(crate) enum Mapping {
     NotRequested,
     /// The router has refused, or has not answered.
     Refused,
-    /// The router forwards these addresses; asked by this protocol.
+    /// The name of the mapping protocol, and the external addresses that the router forwards.
     Granted(&'static str, Vec<Address>),
 }
 
-/// See the module's documentation.
+/// The listening, announced, mapped and observed addresses of this node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Exposure {
     listening: Vec<Address>,
@@ -53,7 +53,7 @@ impl Exposure {
         Exposure { announced, ..Exposure::default() }
     }
 
-    /// Takes the listening addresses. With an address, what was learned about its network is lost.
+    /// Sets the listening addresses. Losing one expires the observations of its IP family.
     pub(crate) fn listen(&mut self, listening: Vec<Address>) {
         let lost =
             self.listening.iter().filter(|old| old.network() < Network::Bridge && !listening.contains(old));
@@ -92,7 +92,7 @@ impl Exposure {
         self.mapping = mapping;
     }
 
-    /// Expires sightings, and chooses the seen addresses. `is_connected` is true of peers with a direct connection.
+    /// Expires observations, and chooses the observed addresses. `is_connected` is true of peers with a direct connection.
     pub(crate) fn update(&mut self, now: Moment, is_connected: impl Fn(&NodeId) -> bool) {
         self.observations.retain(|by, (_, until)| {
             if is_connected(by) {
@@ -108,7 +108,7 @@ impl Exposure {
         }
     }
 
-    /// The IP addresses that most peers see, each with the port that most see. Without such a port, the listening one is a guess.
+    /// The IP addresses that most peers observe, each with its most observed port. Without such a port, the listening one is a guess.
     fn choose_observed(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
         let ips = self.translated().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
@@ -125,7 +125,7 @@ impl Exposure {
         ips.into_iter().map(with_port).collect()
     }
 
-    /// The sightings at addresses that no interface has.
+    /// The observations of addresses that no interface has.
     fn translated(&self) -> impl Iterator<Item = Address> + '_ {
         // IPv6 has no NAT: a peer sees a temporary address of an interface, which is not announced.
         let is_own = |at: &Address| {
@@ -157,12 +157,12 @@ impl Exposure {
         mapped.iter().filter(move |at| at.is_public() && (self.observed.is_empty() || is_observed(at)))
     }
 
-    /// The addresses of other machines that lead to this one without a knock.
+    /// The addresses of other machines that lead to this one without hole punching.
     pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Address> {
         self.announced.iter().chain(self.mapped())
     }
 
-    /// A public IPv4 address that needs no knock.
+    /// A public IPv4 address that needs no hole punching.
     pub(super) fn open_address(&self) -> Option<SocketAddr> {
         self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
     }

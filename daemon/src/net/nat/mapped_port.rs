@@ -56,7 +56,7 @@ enum Method {
 impl MappedPort {
     /// Asks `router` to forward a port to `internal`, if possible the one of the same number.
     pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, String> {
-        // In turn: a router that knows both would map the port twice.
+        // Sequential, because a router that supports both would map the port twice.
         let pcp = match Self::by_pcp(router, internal).await {
             Ok(mapped) => return Ok(mapped),
             Err(error) => error,
@@ -97,7 +97,7 @@ impl MappedPort {
         Ok(MappedPort { internal, external, method: Method::Upnp(Box::new(gateway)) })
     }
 
-    /// Begins the lifetime anew. The external address may change.
+    /// Renews the mapping. The external address may change.
     pub(super) async fn renew(&mut self) -> Result<(), Error> {
         match &mut self.method {
             Method::Pcp(mapping) => {

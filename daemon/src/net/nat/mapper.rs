@@ -18,16 +18,16 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// How long a direct connection is missing before the router is asked: enough for a knock.
+/// Time without a direct connection before a mapping is requested: enough for hole punching.
 const REQUEST_DELAY: Duration = Duration::from_secs(3);
 /// Longest interval of requests, after a refusal and between renewals. A router forgets its mappings when it restarts.
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const INTERVAL_MIN: Duration = Duration::from_secs(4);
-/// How long the end of the daemon waits for the router.
+/// Timeout for deleting the mappings at shutdown.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The driver's handle.
+/// The driver's handle to the port mapping task.
 pub(crate) struct Mapper {
     missing_since: Option<Moment>,
     wanted: watch::Sender<bool>,
@@ -61,7 +61,7 @@ impl Mapper {
         self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
     }
 
-    /// The router may be another one.
+    /// Renews or requests the mapping now, because a move may have changed the router.
     pub(crate) fn on_moved(&self) {
         self.moved.notify_one();
     }
@@ -148,7 +148,7 @@ impl Task {
     async fn renew(&mut self) {
         let listening = self.listening();
         if !self.ports.iter().all(|port| listening.contains(&port.internal())) {
-            // Their router is out of reach.
+            // The machine has left their router's network, so they can't be deleted.
             self.ports.clear();
         }
         if join_all(self.ports.iter_mut().map(MappedPort::renew)).await.iter().any(Result::is_err) {

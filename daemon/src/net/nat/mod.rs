@@ -1,11 +1,11 @@
-//! This machine as the internet sees it.
+//! NAT traversal: this node's external addresses.
 //!
-//! - `exposure` collects its public addresses: those that peers see, that the router forwards, and that the operator announces.
-//! - `mapper` decides when to ask the router for a port mapping, and `gateway` asks it.
-//! - `meeting` exchanges addresses through the BitTorrent DHT, as encrypted `note`s, when all members have moved.
-//! - `report` puts the result into words for `status` and `doctor`.
+//! - `external_addresses` collects the addresses that peers observe, the router forwards, and the operator announces.
+//! - `mapper` decides when to request a port mapping, and `mapped_port` speaks the router's protocols.
+//! - `rendezvous` encrypts the addresses that members exchange through the BitTorrent DHT when all have moved.
+//! - `report` describes the result for `status` and `doctor`.
 //!
-//! Knocks and the choice of relays are in `chinwag_membership`, circuits in `network::relay`.
+//! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
 
 mod external_addresses;
 mod mapped_port;

@@ -1,7 +1,8 @@
-//! Notes: the addresses of one member for one other member, as a mutable item of the BitTorrent DHT (BEP 44).
+//! Rendezvous items: one member's addresses, encrypted for one other member, as a mutable item of the BitTorrent DHT
+//! (BEP 44).
 //!
 //! The item's key and its encryption are derived from the secret that the two node keys share, the direction and the day. No third
-//! party, member or not, can find, read or forge a note, or link the notes of two days by their keys.
+//! party, member or not, can find, read or forge an item, or link the items of two days by their keys.
 
 use chacha20poly1305::aead::Aead;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
@@ -13,10 +14,10 @@ pub(crate) const DAY_MS: u64 = 86_400_000;
 /// BEP 44's limit.
 const ITEM_BYTES_MAX: usize = 1_000;
 const NONCE_BYTES: usize = 24;
-/// A note is padded to a random length, which shows neither its program nor the number of addresses.
+/// An item is padded to a random length, which shows neither its program nor the number of addresses.
 const PADDED_BYTES: std::ops::Range<usize> = 460..900;
 
-/// The keys of the notes from one member to another on one day.
+/// The keys of the items from one member to another on one day.
 pub(crate) struct Keys {
     item: SigningKey,
     cipher: XChaCha20Poly1305,
@@ -34,7 +35,7 @@ impl Keys {
         })
     }
 
-    /// The public key under which the DHT stores the note.
+    /// The public key under which the DHT stores the item.
     pub(crate) fn public(&self) -> [u8; 32] {
         self.item.verifying_key().to_bytes()
     }

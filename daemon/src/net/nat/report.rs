@@ -1,4 +1,4 @@
-//! How this machine is reached, in words: a line for `status`, and findings for `doctor`.
+//! This machine's reachability as text: a line for `status`, and a finding for `doctor`.
 
 use super::external_addresses::{Exposure, Mapping};
 use crate::config::PORT;
@@ -9,10 +9,10 @@ use chinwag_membership::{Route, State};
 use chinwag_node::Node;
 use std::collections::BTreeMap;
 
-/// Members that one list names.
+/// Maximum number of names in one list.
 const NAMED_MAX: usize = 3;
 
-/// This machine's exposure, and the members without a direct connection.
+/// This machine's external addresses, and the members without a direct connection.
 pub(crate) struct Report {
     exposure: Exposure,
     /// The names of relayed members, by the name of their relay.
@@ -89,7 +89,7 @@ impl Report {
             } else if self.relayed.is_empty() {
                 return Some(Finding::good("reach", message));
             } else {
-                // It works, only more slowly.
+                // Relayed connections work, only more slowly.
                 Finding::good("reach", message)
             };
         Some(match kind {

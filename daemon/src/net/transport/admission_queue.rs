@@ -1,7 +1,7 @@
 //! The queue of incoming connections that are not admitted yet.
 //!
-//! It has [`ADMISSIONS_MAX`] places. Honest peers need a place for a few round trips only. So when the queue is full, a new
-//! connection replaces the oldest one, provided that it has had enough time: thousands of idle connections can't keep members
+//! It has [`ADMISSIONS_MAX`] slots. An honest peer needs one for a few round trips only. So when the queue is full, a
+//! new connection evicts the oldest one whose grace period is over: thousands of idle connections can't keep members
 //! out.
 
 use super::ADMISSION_GRACE_MS;
@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// The queue: since when each place is taken, oldest first, and by which connection.
+/// The occupied slots, oldest first: the time of entry, and a sender whose drop evicts the connection.
 #[derive(Default)]
 pub(super) struct AdmissionQueue(Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>);
 
 impl AdmissionQueue {
-    /// Takes a place; `None` if the queue is full of new connections. The ticket resolves when a newer connection takes the
-    /// place. Dropping it frees the place.
+    /// Takes a slot; `None` if all are within their grace period. The ticket resolves on eviction. Dropping it frees
+    /// the slot.
     pub(super) fn enter(&self) -> Option<oneshot::Receiver<()>> {
         let mut slots = lock(&self.0);
         slots.retain(|(_, slot)| !slot.is_closed());
@@ -43,7 +43,7 @@ mod tests {
     async fn a_full_queue_evicts_the_oldest_after_its_grace_period() {
         let queue = AdmissionQueue::default();
         let mut tickets: Vec<_> = (0..ADMISSIONS_MAX).map(|_| queue.enter().unwrap()).collect();
-        assert!(queue.enter().is_none(), "all have just come");
+        assert!(queue.enter().is_none(), "all are within their grace period");
         tokio::time::advance(Duration::from_millis(ADMISSION_GRACE_MS)).await;
         let late = queue.enter().unwrap();
         assert!((&mut tickets[0]).now_or_never().is_some());

@@ -1,4 +1,4 @@
-//! The transport: TCP, QUIC and circuits, with admission as the last step.
+//! The swarm's transport: a base transport, followed by admission.
 //!
 //! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above don't have to
 //! search nested transport errors.
@@ -36,7 +36,7 @@ use tokio::sync::mpsc::WeakSender;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-/// Why a connection or a listener failed.
+/// The error of a connection or a listener.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AuthTransportError {
     #[error("the connection failed: {0}")]
@@ -61,24 +61,24 @@ impl From<io::Error> for DialFailure {
     }
 }
 
-/// The door's state, shared with the behaviour and the handle.
+/// State that the transport shares with the behaviour and the handle.
 pub(super) struct Shared {
     pub(super) admission: Arc<dyn Admission>,
     /// This process's random number, see [`Hello`](super::exchange::Hello).
     instance: u64,
-    /// The number for each peer that has been connected.
+    /// The instance number that was last sent to each peer.
     instances: Mutex<BTreeMap<NodeId, u64>>,
     /// Established connections.
     pub(super) connections: AtomicUsize,
     pub(super) dial_plans: DialPlans,
-    /// Results of the exchange, until the swarm reports the connection. By peer, whether we dialled, and address.
+    /// Completed handshakes that the swarm has not reported yet, by peer, direction and address.
     handshake: Mutex<VecDeque<(Key, Handshake)>>,
     pub(super) clocks: Clocks,
     /// Peers that a lab has cut off, see [`Network::cut`](super::Network::cut).
     pub(super) cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
     lingering: Arc<Semaphore>,
-    /// Weak, because handles keep this struct alive and the inbox must end all the same.
+    /// Weak, so that the inbox ends although handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
 }
 
@@ -130,7 +130,7 @@ impl Shared {
             self.clocks.insert(node, reading, clock::now());
         }
         let mut all = lock(&self.handshake);
-        // If the swarm drops a connection before reporting it, its row stays.
+        // Bounded, because the swarm may drop a connection without reporting it.
         if all.len() >= CONNECTIONS_MAX {
             all.pop_front();
         }
@@ -150,7 +150,7 @@ impl Shared {
         all.remove(at).map(|(_, handshake)| handshake)
     }
 
-    /// Reports a refusal if the inbox has room.
+    /// Reports a refusal, unless the inbox is half full.
     pub(super) fn report_refusal(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
         let happening = Happening::Refused { address: from_multiaddr(address), peer, why };
         // Half of the inbox is reserved for members' events.
@@ -209,7 +209,7 @@ impl Shared {
         });
     }
 
-    /// The dialler's side.
+    /// The dialler's side: checks the peer's identity, then exchanges grants.
     async fn authenticate_outbound(
         self: Arc<Self>,
         expected: Option<PeerId>,
@@ -243,7 +243,8 @@ pub(super) fn connect(
 
 /// The transport that the swarm uses.
 pub(super) struct AuthTransport {
-    /// Shared with the dials, which use it when their turn comes. Most never do, and a QUIC dial allocates 3 MB at once.
+    /// Shared with pending dials, which use it only when their slot starts. Most are cancelled before, and a QUIC dial
+    /// allocates 3 MB at once.
     base: Arc<Mutex<Boxed<Muxed>>>,
     shared: Arc<Shared>,
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// One reading of another member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ClockReading {
-    /// Its lead over our clock in milliseconds.
+    /// The peer's lead over our clock, in milliseconds.
     pub(super) ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if the message's travel time is unknown.
     pub(super) error_ms: Option<u64>,
@@ -26,14 +26,14 @@ pub(super) struct ClockReading {
 }
 
 impl ClockReading {
-    /// Their clock read `theirs` at some time between `sent` and `received` by ours.
+    /// A reading of the peer's time `theirs`, taken between our times `sent` and `received`.
     pub(super) fn round_trip(sent: WallTime, theirs: WallTime, received: WallTime) -> Self {
         let took = received.unix_ms().saturating_sub(sent.unix_ms());
         let middle = sent.plus_ms(took / 2);
         ClockReading { ahead_ms: ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: received }
     }
 
-    /// A message with their clock's time `theirs` arrived at `now`.
+    /// A reading from one message, which carried the peer's time `theirs` and arrived at `now`.
     pub(super) fn one_way(theirs: WallTime, now: WallTime) -> Self {
         ClockReading { ahead_ms: ahead(theirs, now), error_ms: None, at: now }
     }
@@ -48,7 +48,7 @@ fn ahead(theirs: WallTime, ours: WallTime) -> i64 {
 /// The estimated difference between another member's clock and ours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Difference {
-    /// Its lead in milliseconds, assuming that it wasn't set since the reading.
+    /// The peer's lead in milliseconds, assuming that its clock wasn't set since the reading.
     pub ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if unknown.
     pub error_ms: Option<u64>,
@@ -56,7 +56,7 @@ pub struct Difference {
     pub age: Duration,
 }
 
-/// The newest reading of each member that connected lately.
+/// The newest reading of each member that connected recently.
 #[derive(Debug, Clone, Default)]
 pub struct Clocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
@@ -126,13 +126,13 @@ mod tests {
         clocks.insert(peer(0), ClockReading::round_trip(at(1_000), at(9_000), at(1_000)), taken_at(5_000));
         clocks.insert(peer(0), ClockReading::one_way(at(1_000), at(1_100)), taken_at(5_100));
         assert_eq!(ahead(6_000, 2_000), Some(8_000));
-        assert_eq!(ahead(6_000, 10_000), Some(0), "ours was set since");
+        assert_eq!(ahead(6_000, 10_000), Some(0), "our clock was set after the reading");
         clocks.insert(peer(0), ClockReading::one_way(at(60_000), at(60_000)), taken_at(70_000));
         assert_eq!(ahead(70_000, 60_000), Some(0));
         for n in 1..2 * CONNECTIONS_MAX {
             clocks.insert(peer(n), ClockReading::one_way(at(0), at(70_000)), taken_at(70_000 + n as u64));
         }
         assert_eq!(clocks.differences(taken_at(0), at(0)).len(), CONNECTIONS_MAX);
-        assert_eq!(ahead(0, 0), None, "the oldest goes");
+        assert_eq!(ahead(0, 0), None, "the oldest reading is evicted");
     }
 }

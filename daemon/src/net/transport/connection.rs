@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::oneshot;
 
-/// Whether a connection is being closed.
+/// Whether and how a connection closes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CloseMode {
     /// It stays open.
@@ -22,7 +22,7 @@ pub(super) enum CloseMode {
     Now,
 }
 
-/// A leg to open, and the task that waits for it.
+/// A relay stream to open, and the channel that receives it.
 pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
 
 /// The shared part of a connection.
@@ -32,7 +32,7 @@ pub(super) struct Connection {
     close_mode: Mutex<CloseMode>,
     /// Set once all lanes are open.
     peer: OnceLock<Arc<Peer>>,
-    /// Why it ended, if the task knows more than the transport.
+    /// The reason for closing, if the connection's task knows more than the transport.
     close_reason: Mutex<Option<DisconnectReason>>,
     task: AtomicWaker,
 }
@@ -55,7 +55,7 @@ impl Connection {
         is_used.then(|| lock(&peer.queues).pop(lane))?
     }
 
-    /// The next leg to open.
+    /// The next relay stream to open.
     pub(super) fn pop_relay_request(&self) -> Option<RelayStreamRequest> {
         lock(&self.relay_streams).pop()
     }
@@ -71,7 +71,7 @@ impl Connection {
         *lock(&self.close_mode)
     }
 
-    /// Sets the verdict, unless there is one.
+    /// Sets the close reason. The first one wins.
     pub(super) fn set_close_reason(&self, reason: DisconnectReason) {
         lock(&self.close_reason).get_or_insert(reason);
     }
@@ -90,7 +90,7 @@ impl Connection {
         self.peer.get().filter(|peer| peer.active.load(Ordering::Acquire))
     }
 
-    /// Whether nothing may be written or read.
+    /// Whether a lab has cut off the peer, so that nothing may be written or read.
     pub(super) fn is_cut(&self) -> bool {
         self.peer.get().is_some_and(|peer| peer.cut.load(Ordering::Acquire))
     }
@@ -115,7 +115,7 @@ pub(super) struct Peer {
     cut: AtomicBool,
     /// The connections whose lanes are open. Frames are written to the first.
     connections: Mutex<Vec<Arc<Connection>>>,
-    /// They belong to the peer, so that no frame is lost when another connection takes over.
+    /// Outgoing frames. They belong to the peer, so that none is lost when another connection takes over.
     queues: Mutex<LaneQueues>,
 }
 
@@ -135,7 +135,7 @@ impl Peer {
         self.wake();
     }
 
-    /// Lets its connections go on.
+    /// Wakes the tasks of all its connections.
     pub(super) fn wake(&self) {
         lock(&self.connections).iter().for_each(|connection| connection.task.wake());
     }
@@ -157,7 +157,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Opens a leg on the connection in use. The receiver fails if that is relayed itself, or has too many.
+    /// Opens a relay stream on the active connection. The receiver fails if that is a circuit itself, or at its limit.
     pub(super) fn open_relay_stream(&self, kind: RelayStreamKind) -> Option<oneshot::Receiver<RelayStream>> {
         let connection = self.active_connection()?;
         let (sender, stream) = oneshot::channel();

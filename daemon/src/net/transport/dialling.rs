@@ -1,9 +1,9 @@
-//! In which order the addresses of a peer are tried.
+//! The order and timing of dials to a peer's addresses.
 //!
 //! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at once, which QUIC
 //! hides; QUIC first elsewhere. Among these the order of [`address::sort`] decides. Each next address starts when all earlier ones have failed, or a quarter of a second
 //! after the one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was refused or
-//! cut off, QUIC at the same IP address is not waited for: the process is gone, or has no room.
+//! cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
 
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::auth::AuthTransportError;
@@ -107,11 +107,11 @@ fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
 #[derive(Default, Clone)]
 struct DialProgress {
     failed: usize,
-    /// The IP addresses at which TCP was refused or cut off, and how.
+    /// The IP addresses at which TCP was refused or reset, with the failure.
     tcp_failures: Vec<(IpAddr, DialFailure)>,
 }
 
-/// The place of one address in its dial.
+/// The position of one address in its dial.
 pub(super) struct DialSlot {
     rank: usize,
     /// Whether the first address of the dial is TCP on loopback.
@@ -120,14 +120,14 @@ pub(super) struct DialSlot {
     progress: Arc<watch::Sender<DialProgress>>,
 }
 
-/// The dials under way, by the address that the swarm will ask the transport for.
+/// The slots of pending dials, by the address that the swarm will pass to the transport.
 #[derive(Default)]
 pub(super) struct DialPlans {
     slots: Mutex<BTreeMap<(PeerId, Multiaddr), DialSlot>>,
 }
 
 impl DialPlans {
-    /// Before the swarm is told to dial: these addresses in this order.
+    /// Registers the order of addresses. Call it before the swarm dials them.
     pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr]) {
         let progress = Arc::new(watch::Sender::new(DialProgress::default()));
         let first = order.first().and_then(from_multiaddr);
@@ -142,7 +142,7 @@ impl DialPlans {
         }
     }
 
-    /// The transport takes each turn as the swarm dials, at once; nothing stays behind.
+    /// Removes the slot of an address. The transport takes all slots of a dial at once, so none leaks.
     pub(super) fn take(&self, multiaddr: &Multiaddr) -> Option<DialSlot> {
         let peer = super::address::peer_of(multiaddr)?;
         lock(&self.slots).remove(&(peer, without_peer(multiaddr)))
@@ -150,14 +150,14 @@ impl DialPlans {
 }
 
 impl DialSlot {
-    /// Waits for this address's turn and runs the attempt.
+    /// Waits for the slot's start, and runs the attempt.
     pub(super) async fn run<T>(
         slot: Option<DialSlot>,
         attempt: impl Future<Output = Result<T, DialFailure>>,
     ) -> Result<T, DialFailure> {
         let Some(slot) = slot else { return attempt.await };
         let result = tokio::select! {
-            // First, so that an attempt that would be in vain is not begun.
+            // Checked first, so that a hopeless attempt doesn't start.
             biased;
             failure = slot.tcp_failure() => Err(failure),
             result = async { slot.wait().await; attempt.await } => result,
@@ -173,7 +173,7 @@ impl DialSlot {
         result
     }
 
-    /// Until all earlier attempts have failed, or have had their time.
+    /// Waits until all earlier attempts have failed, or the stagger delay has passed.
     async fn wait(&self) {
         let mut progress = self.progress.subscribe();
         let is_spare = self.rank > 0 && self.follows_loopback && self.address.is_loopback();
@@ -185,7 +185,7 @@ impl DialSlot {
         }
     }
 
-    /// Waits until TCP at the same IP address has failed at once, and returns that failure.
+    /// Resolves when TCP to the same IP address is refused or reset. Never resolves for a TCP slot.
     async fn tcp_failure(&self) -> DialFailure {
         if self.address.transport == Transport::Tcp {
             return std::future::pending().await;

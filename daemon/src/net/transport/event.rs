@@ -62,10 +62,10 @@ pub enum DialFailure {
     Other(String),
 }
 
-/// How a peer is connected.
+/// The route and address of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Path {
-    /// Directly, or through which relay.
+    /// The kind of network, or the relay.
     pub route: Route,
     /// The peer's address on a direct connection: the one dialled, or the source of its connection.
     pub address: Option<Address>,
@@ -74,7 +74,7 @@ pub struct Path {
 }
 
 impl Path {
-    /// Whether it has no relay.
+    /// Whether the connection uses no relay.
     pub fn is_direct(&self) -> bool {
         !matches!(self.route, Route::Relay(_))
     }
@@ -92,7 +92,7 @@ pub enum Happening {
     Connected {
         /// The peer.
         peer: NodeId,
-        /// How it is connected.
+        /// The route and address of the connection.
         path: Path,
         /// The grant that the peer has shown.
         grant: Box<Grant>,
@@ -108,7 +108,7 @@ pub enum Happening {
     Seen {
         /// The peer.
         by: NodeId,
-        /// Our address, as it claims.
+        /// Our address, unverified.
         at: Address,
     },
     /// A network interface has gained or lost an address. Running dials get no result.
@@ -117,7 +117,7 @@ pub enum Happening {
     Disconnected {
         /// The peer.
         peer: NodeId,
-        /// Why.
+        /// The cause.
         reason: DisconnectReason,
     },
     /// A dial failed on all addresses, and there is no other connection to the peer.
@@ -142,7 +142,7 @@ pub enum Happening {
         address: Option<Address>,
         /// The peer, if it has proved its key.
         peer: Option<NodeId>,
-        /// Why.
+        /// The cause.
         why: RefusalReason,
     },
 }

@@ -52,18 +52,18 @@ pub(super) enum Answer {
     Evicted(Box<Eviction>),
 }
 
-/// A peer as known after the exchange.
+/// The result of a successful exchange with a member.
 #[derive(Debug, Clone)]
 pub(super) struct Handshake {
     pub(super) grant: Box<Grant>,
     pub(super) instance: u64,
     /// The instance that this end has sent.
     pub(super) own_instance: u64,
-    /// The reading of its clock, if it sent one.
+    /// The reading of the peer's clock, if it sent its time.
     pub(super) clock: Option<ClockReading>,
 }
 
-/// How the listener's side of an exchange ended.
+/// The result of the listener's side of an exchange.
 pub(super) enum Outcome {
     /// The connection goes to the swarm.
     Admitted(Handshake),
@@ -166,7 +166,7 @@ pub(super) async fn open(muxer: &mut StreamMuxerBox) -> io::Result<SubstreamBox>
     stream(muxer, |muxer, cx| muxer.poll_outbound_unpin(cx)).await
 }
 
-/// The next stream that `poll` gives.
+/// Waits for the next substream from `poll`, and drives the muxer meanwhile.
 async fn stream(
     muxer: &mut StreamMuxerBox,
     poll: fn(&mut StreamMuxerBox, &mut Context<'_>) -> Poll<io::Result<SubstreamBox>>,

@@ -13,7 +13,7 @@ const HEAD_BYTES: usize = 4;
 /// Small frames are written in one batch of at most this size.
 const BATCH_BYTES: usize = 16 * 1024;
 
-/// The verdicts on a peer that breaks the format.
+/// Reasons for [`DisconnectReason::Misbehaved`].
 pub(super) const TRUNCATED: &str = "a frame was cut short";
 const TOO_LONG: &str = "it announced a frame above its lane's limit";
 

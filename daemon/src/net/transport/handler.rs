@@ -26,7 +26,7 @@ use tokio::time::{Sleep, sleep};
 /// Frames read per lane in one poll, so that other lanes and connections get their turn.
 const FRAMES_PER_POLL_MAX: usize = 64;
 
-/// What a substream is for.
+/// The protocol of a substream.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Substream {
     Lane(Lane),
@@ -45,7 +45,7 @@ impl AsRef<str> for Substream {
     }
 }
 
-/// The listener accepts all of these, the dialler only the two legs.
+/// The listener accepts all of these, the dialler only the two relay protocols.
 const SUBSTREAMS: [Substream; 5] = [
     Substream::RelayStream(RelayStreamKind::ToRelay),
     Substream::RelayStream(RelayStreamKind::ToTarget),
@@ -54,7 +54,7 @@ const SUBSTREAMS: [Substream; 5] = [
     Substream::Lane(Lane::Bulk),
 ];
 
-/// Accepts substreams.
+/// The inbound upgrade, which accepts any of the listed protocols.
 pub(super) struct Accept(&'static [Substream]);
 
 impl UpgradeInfo for Accept {
@@ -103,7 +103,7 @@ struct OpenLane {
     ended: bool,
 }
 
-/// The stage of a connection's life.
+/// The lifecycle state of a connection.
 enum Stage {
     /// Lanes are missing. They must be open before the timer ends.
     Opening(Pin<Box<Sleep>>),
@@ -124,7 +124,7 @@ fn timer(ms: u64) -> Pin<Box<Sleep>> {
     Box::pin(sleep(Duration::from_millis(ms)))
 }
 
-/// The task's state.
+/// The handler of one connection.
 pub(super) struct Handler {
     connection: Arc<Connection>,
     inbox: FrameSender,
@@ -137,9 +137,9 @@ pub(super) struct Handler {
     has_confirmed: bool,
     peer: NodeId,
     relay: Relay,
-    /// Places for the legs that this end opens.
+    /// Permits for the relay streams that this end opens.
     outbound_permits: Arc<Semaphore>,
-    /// Places for the legs that the peer opens.
+    /// Permits for the relay streams that the peer opens.
     inbound_permits: Arc<Semaphore>,
 }
 
@@ -228,7 +228,7 @@ impl Handler {
             }
             Stage::Retiring(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
-                // Each place holds its semaphore.
+                // Each permit holds a reference to its semaphore.
                 let has_relay_streams =
                     Arc::strong_count(&self.inbound_permits) + Arc::strong_count(&self.outbound_permits) > 2;
                 if has_relay_streams {
@@ -276,7 +276,7 @@ impl Handler {
         Ok(())
     }
 
-    /// Reads frames while there are any and the inbox has room.
+    /// Reads frames while there are any and the inbox has capacity.
     fn poll_read(&mut self, cx: &mut Context<'_>, peer: &Arc<Peer>) -> Result<(), DisconnectReason> {
         for (lane, open) in Lane::ALL.into_iter().zip(&mut self.lanes) {
             let Some(open) = open else { continue };

@@ -1,4 +1,4 @@
-//! What the system knows about this machine's addresses, and the order in which they are announced.
+//! This machine's network interfaces, and the order in which its addresses are announced.
 //!
 //! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server or a bridge to
 //! containers. So the addresses of the default routes come first, and those of bridges last. The lists are Linux's; another
@@ -72,7 +72,7 @@ impl Host {
     }
 
     /// The listening addresses for other members: the most useful first, and both transports of an IP address together, because
-    /// lists are cut at their end. A temporary IPv6 address is left out if there is a lasting one: a laptop has up to eight,
+    /// lists are cut at their end. A temporary IPv6 address is left out if there is a stable one: a laptop has up to eight,
     /// and each would change this node's record.
     pub(crate) fn to_announce(&self, listening: &[Address]) -> Vec<Address> {
         let is_temporary = |address: &Address| self.is_temporary(address.socket.ip());

@@ -27,7 +27,7 @@ const PROBES_IN_A_ROW_MAX: u32 = 64;
 /// received its `Connected`, and delivered before its `Disconnected`.
 pub(super) type QueuedEvent = (Happening, Option<Arc<Peer>>);
 
-/// The swarm's sender.
+/// The sending end for the swarm's events.
 pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
 
 /// The frames of one peer.
@@ -36,11 +36,11 @@ struct Queue {
     lanes: [VecDeque<Vec<u8>>; 3],
     /// Bytes of its frames, without probes.
     bytes: usize,
-    /// Whether one of its lanes waits for room.
+    /// Whether one of its lanes is blocked by a full queue.
     is_waiting: bool,
     /// The driver's time for its frames, halved every second.
     cost: Duration,
-    /// Whether the frames of each lane have to wait.
+    /// Whether delivery is paused, for each lane.
     is_paused: [bool; 3],
 }
 
@@ -59,7 +59,7 @@ struct Queues {
     peers: BTreeMap<NodeId, Queue>,
     /// The peers with frames that can be delivered.
     ready: BTreeSet<NodeId>,
-    /// The same of all peers.
+    /// Bytes of all queued frames, without probes.
     bytes: usize,
     last_decay: Moment,
     is_closed: bool,
@@ -72,7 +72,7 @@ struct Shared {
     overlay: OverlayId,
 }
 
-/// The end for the connections' tasks.
+/// The sending end, for the connections' tasks.
 #[derive(Clone)]
 pub(super) struct FrameSender(Arc<Shared>);
 
@@ -80,7 +80,7 @@ pub(super) struct FrameSender(Arc<Shared>);
 pub(super) struct Closed;
 
 impl FrameSender {
-    /// Ready if the peer's lane may queue a frame. Otherwise its connections are woken when there is room.
+    /// Ready if the peer's lane may queue a frame. Otherwise its connections are woken when the queue has capacity again.
     pub(super) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
         let queues = &mut *lock(&self.0.queues);
         if queues.is_closed {
@@ -326,7 +326,7 @@ mod tests {
                 [Lane::Gossip, Lane::Bulk].map(|lane| Some((quiet.id, lane)))
             );
         }
-        // In time it is forgiven.
+        // The cost decays over time.
         inbox.charge(&quiet.id, now + Duration::from_secs(30), Duration::from_millis(1));
         frames.put(&quiet, Lane::Gossip, vec![1]);
         assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(of_each.iter().sum::<usize>(), INBOX_BYTES_MAX / large);
         assert!(of_each.iter().all(|frames| *frames <= 1));
         while next(&mut inbox).is_some() {}
-        assert_eq!(fill(&frames, &peers[79], Lane::Bulk, large), 1, "there is room again");
+        assert_eq!(fill(&frames, &peers[79], Lane::Bulk, large), 1, "the queues have capacity again");
     }
 
     #[test]

@@ -32,15 +32,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
-/// A direct dial that the driver has no result of.
+/// A direct dial whose result the driver has not received.
 enum Dial {
-    /// It runs, to these addresses.
+    /// In progress, to these addresses.
     Running(ConnectionId, Vec<Address>),
     /// It has failed, and another connection to the peer is opening.
     Failed(DialFailure),
 }
 
-/// The behaviour.
+/// Tracks the dials and connections of all peers.
 pub(super) struct Lanes {
     me: NodeId,
     shared: Arc<Shared>,
@@ -135,7 +135,7 @@ impl Lanes {
         self.abandon_all(DisconnectReason::Moved, |link| link.source() == Some(ip));
     }
 
-    /// Reports a move. The driver dials anew, so the running dials need no answer.
+    /// Reports a move. The driver dials again, so pending dials get no result.
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.relay_dials.clear();

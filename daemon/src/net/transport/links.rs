@@ -58,7 +58,7 @@ impl Link {
         self.handshake.instance
     }
 
-    /// Why it ended, from its task's verdict and the transport's error.
+    /// The reason for the disconnect, from the task's close reason and the transport's error.
     pub(super) fn reason(&self, cause: Option<&ConnectionError>) -> DisconnectReason {
         let by_transport = match cause {
             Some(ConnectionError::KeepAliveTimeout) => Some(DisconnectReason::TimedOut),
@@ -102,7 +102,7 @@ impl Links {
         if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
             return Err("too many connections to this peer");
         }
-        // The peer would close the others.
+        // The peer would take the new instance number for a restart, and close the other connections.
         if self.all.iter().any(|other| other.handshake.own_instance != link.handshake.own_instance) {
             return Err("the other connections to this peer have shown another instance");
         }
@@ -139,7 +139,7 @@ impl Links {
     pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<QueuedEvent> {
         self.all.retain(|link| link.id != id);
         let (peer, _) = self.reported.take_if(|_| !self.all.iter().any(|link| link.ready))?;
-        // A peer and its connections hold each other.
+        // Breaks the `Arc` cycle between the peer and its connections.
         peer.set_connections(Vec::new());
         Some((Happening::Disconnected { peer: peer.id, reason }, Some(peer)))
     }
@@ -165,7 +165,7 @@ impl Links {
         );
         others.for_each(|link| link.connection.close(CloseMode::Retired));
         if best.connection.close_mode() == CloseMode::Retired {
-            // Its successor is gone, and it can't return to use.
+            // The connection that replaced it has closed, and a retired connection can't be reactivated.
             peer.close();
         }
         let has_changed = std::mem::replace(path, best.path) != best.path;

@@ -3,12 +3,12 @@
 //! ```text
 //! TCP + Noise + Yamux ─┐
 //! circuits, likewise ──┼─ admission ── swarm ── lanes (3 substreams a connection) ── Inbox ── driver
-//! QUIC (TLS 1.3) ──────┘  (a stranger stops here)     ^
+//! QUIC (TLS 1.3) ──────┘  (non-members stop here)     ^
 //!                                                     └── Network::send (never waits)
 //! ```
 //!
 //! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides send their
-//!   grants. The swarm only learns of admitted connections, so no behaviour handles a stranger.
+//!   grants. The swarm only learns of admitted connections, so no behaviour handles an unauthenticated peer.
 //! - **Lanes** (`lanes`): each connection has three long-lived substreams, one per [`Lane`], opened by the dialler. Frames
 //!   have a length prefix, so a probe takes one round trip and never waits behind data.
 //! - **Sending** puts a frame into a queue, from which the connection's task writes it. The queues are bounded; the lane
@@ -67,37 +67,37 @@ use std::sync::{Arc, Mutex};
 use task::{Command, Task};
 use tokio::sync::{mpsc, oneshot};
 
-/// How long a listener may take to bind.
+/// Timeout for binding the listeners.
 const LISTEN_MS_MAX: u64 = 3_000;
-/// How long the encryption handshake of an incoming connection may take, before admission.
+/// Timeout for the encryption handshake of an incoming connection, before admission.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// How long one attempt to dial one address may take, admission included.
+/// Timeout for dialling one address, including admission.
 const DIAL_MS_MAX: u64 = 5_000;
 /// The delay between dials to different addresses of one peer.
 const DIAL_STAGGER_MS: u64 = 250;
-/// How long the lanes of an admitted connection may take to open.
+/// Timeout for opening the lanes of an admitted connection.
 const LANES_MS_MAX: u64 = 5_000;
-/// How long a replaced connection stays open, so that the other end can finish opening the new one.
+/// Delay before a replaced connection closes, so that the other end can finish opening the new one.
 const RETIRE_MS: u64 = 1_000;
-/// How long a retired connection may take to deliver its last frames: a few megabytes on a slow line.
+/// Timeout for a retired connection to deliver its last frames: a few megabytes on a slow line.
 const DRAIN_MS_MAX: u64 = 30_000;
-/// How long closing may take: queued frames are written, and the peer reads them and closes.
+/// Timeout for a graceful close: queued frames are written, and the peer reads them and closes.
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
 const SIMULTANEOUS_MS: u64 = 2 * DIAL_MS_MAX;
 /// QUIC's idle timeout. QUIC reports no resets, so this must not be much longer than a suspicion.
 const QUIC_IDLE_MS_MAX: u32 = 8_000;
-/// Keeps an idle QUIC connection alive, with room for a lost packet.
+/// Keeps an idle QUIC connection alive, even if one packet is lost.
 const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
 /// Two of the largest frames, so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// Received data that one connection, admitted or not, can make us buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each walk and for a bootstrap in
+/// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a bootstrap in
 /// either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256 KiB for each,
-/// also before admission: with those for circuits, 320 MiB at worst for 32 strangers.
+/// also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_WALKS_MAX + 1);
-/// How long a connection keeps its place in a full admission queue.
+/// Minimum time before a connection can be evicted from a full admission queue.
 const ADMISSION_GRACE_MS: u64 = 1_000;
 /// Requests queued for the swarm's task.
 const COMMANDS_MAX: usize = 1_024;
@@ -115,7 +115,7 @@ pub struct NetworkConfig {
     pub admission: Arc<dyn Admission>,
     /// The blobs that Kademlia serves to members.
     pub(crate) blobs: Arc<dyn Shelf>,
-    /// The node's. The connections' tasks check signatures ahead of it.
+    /// The node's signature verifier. Connection tasks use it to verify frames before the driver gets them.
     pub verifier: Verifier,
     /// Whether this node relays for other members.
     pub relays: bool,
@@ -212,8 +212,8 @@ impl Network {
         self.shared.cut.send_replace(peers);
     }
 
-    /// Searches for a blob with a Kademlia walk: on this node, then on the connected members nearest to its hash. `None` if none
-    /// of them has it, or if too many walks are running. The returned bytes match the hash.
+    /// Searches for a blob with a Kademlia lookup: on this node, then on the connected members nearest to its hash. `None` if none
+    /// of them has it, or if too many lookups are running. The returned bytes match the hash.
     pub async fn find_blob(&self, hash: chinwag_dht::BlobHash) -> Option<Vec<u8>> {
         let (found, answer) = oneshot::channel();
         self.commands.try_send(Command::FindBlob(hash, found)).ok()?;

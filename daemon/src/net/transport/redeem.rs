@@ -1,6 +1,6 @@
 //! The joiner's side of an invite: finds the inviter, proves that it has the invite, and gets a grant.
 //!
-//! This takes a bare connection and one exchange, without a swarm.
+//! This takes a base connection and one exchange, without a swarm.
 
 use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
@@ -41,7 +41,7 @@ pub enum RedeemError {
     Network(#[from] NetworkError),
 }
 
-/// What an invite gave.
+/// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redeemed {
     /// The joiner's grant, which names the overlay.
@@ -52,7 +52,7 @@ pub struct Redeemed {
     pub address: Address,
 }
 
-/// Sends the invite's secret to the inviter and returns the grant that it issues to `keypair`.
+/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`.
 ///
 /// # Errors
 /// See [`RedeemError`].
@@ -95,7 +95,7 @@ async fn present_invite(
     Ok((grant, inviter))
 }
 
-/// The node that answers at these addresses, with its key proved and nothing else.
+/// Returns the id of the node at these addresses. Only its key is verified, not its membership.
 ///
 /// # Errors
 /// [`RedeemError::Failed`] and [`RedeemError::Network`].
@@ -154,7 +154,7 @@ async fn first_answer<'a, T>(
     timeout(limit, first).await.unwrap_or(Err(DialFailure::TimedOut.into()))
 }
 
-/// Whether only a node that knows the invite fails a joiner like this.
+/// Whether the failure proves that the node knows the invite, and so is the inviter.
 fn is_from_inviter(failure: &DialFailure) -> bool {
     matches!(failure, DialFailure::Denied(RefusalReason::InviteUsed | RefusalReason::InviteExpired))
 }

@@ -30,14 +30,14 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-/// How long a relay may take to open a circuit: three round trips.
+/// Timeout for opening a circuit, which takes three round trips.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long one end may take no data. Unread data fills the window that the other end shares with its lanes.
+/// Timeout for a write to one end. Unread data fills the window that the other end shares with its lanes.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// The relay's buffer for one direction.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// Takes the legs that peers open. Cheap to clone.
+/// Accepts the relay streams that peers open. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Relay {
     connected_peers: ConnectedPeers,
@@ -61,7 +61,7 @@ pub(super) fn new(connected_peers: &ConnectedPeers, relays: bool) -> (Relay, Cir
 }
 
 impl Relay {
-    /// Serves a leg that `peer` has opened, or drops it if there is no room.
+    /// Serves a relay stream that `peer` has opened, or drops it at the limit of circuits.
     pub(super) fn accept(&self, peer: NodeId, kind: RelayStreamKind, stream: RelayStream) {
         match kind {
             RelayStreamKind::ToTarget => drop(self.incoming.try_send((peer, stream))),

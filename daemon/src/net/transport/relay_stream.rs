@@ -1,4 +1,4 @@
-//! Legs: the substreams of which a circuit consists, see [`relay`](super::relay).
+//! Relay streams: the two substreams that form a circuit, see [`relay`](super::relay).
 
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::Stream;
@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Which half of a circuit a leg is.
+/// The half of a circuit that a relay stream forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RelayStreamKind {
     /// From the dialler to the relay.

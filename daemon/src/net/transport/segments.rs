@@ -1,7 +1,7 @@
 //! TCP connections whose packets are as small as QUIC's smallest.
 //!
-//! Some paths drop large packets silently: a VPN or a PPPoE line whose ICMP messages a firewall eats (RFC 2923, section
-//! 2.1). A TCP connection over such a path opens, carries pings, and stalls for good at the first full segment. QUIC requires
+//! Some paths drop large packets silently: a VPN or a PPPoE line whose ICMP messages a firewall drops (RFC 2923, section
+//! 2.1). A TCP connection over such a path opens, carries pings, and stalls permanently at the first full segment. QUIC requires
 //! 1,200 bytes of payload and probes for more (RFC 9000, section 14), so it does not stall. The maximum segment size
 //! chosen here keeps TCP's packets within the size that QUIC requires: where one transport works, the other does too.
 //!
@@ -24,7 +24,7 @@ use tokio::net::TcpSocket;
 /// 1,228 bytes with the headers of IPv4 and TCP, as a QUIC datagram of 1,200 bytes has with those of IPv4 and UDP.
 const SEGMENT_BYTES_MAX: u32 = 1_188;
 
-/// libp2p's TCP, but for how it dials.
+/// libp2p's TCP transport with a small maximum segment size on dials.
 pub(super) struct SmallSegments(Tcp);
 
 impl SmallSegments {
@@ -65,7 +65,7 @@ impl Transport for SmallSegments {
 async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_nodelay(true)?;
-    // Loopback has no path that could drop anything.
+    // Loopback drops no large packets.
     if !to.ip().is_loopback()
         && let Err(error) = SockRef::from(&socket).set_tcp_mss(SEGMENT_BYTES_MAX)
     {

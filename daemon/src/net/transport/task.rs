@@ -27,7 +27,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-/// How often the task notes that it runs.
+/// Interval at which the task reports progress to the health check.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a change of addresses and new dials: an interface gets its routes a moment after its address.
 const ROUTE_DELAY: Duration = Duration::from_millis(200);
@@ -54,9 +54,9 @@ pub(super) struct Task {
     events: EventSender,
     listening: Listening,
     lookups: kad::Lookups,
-    /// Listeners report the addresses of the interfaces one by one until then, which is no move.
+    /// The end of start-up. Until then listeners report interface addresses one by one, which is not a move.
     starting_until: Instant,
-    /// When to report a move.
+    /// The time at which to report a pending move.
     move_due: Option<Instant>,
 }
 
@@ -110,7 +110,7 @@ impl Task {
         if before != after && Instant::now() >= self.starting_until {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
-        // After the ends of the connections that it has caused.
+        // Emitted after the disconnects that the change has caused.
         lanes.emit((Happening::Listening(announced), None));
     }
 
@@ -195,7 +195,7 @@ impl Task {
         while self.swarm.connected_peers().next().is_some() {
             tokio::select! {
                 event = self.swarm.select_next_some() => {
-                    // The inbox may not be read any more, so this doesn't wait for room.
+                    // The driver may have stopped reading the inbox, so this must not block.
                     if let SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) = event {
                         let _full = self.events.try_send(queued);
                     }

@@ -1,4 +1,4 @@
-//! Who is let in, and what the others are told.
+//! Admission by grant and by invite, and the errors of refused peers.
 
 use super::harness::*;
 use crate::net::transport::admission::RefusalReason;
@@ -7,7 +7,7 @@ use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::{Grant, GrantError, Invite, Role};
 use std::sync::atomic::Ordering;
 
-/// How a dial of `seed` with this grant ends at the dialler and at the listener.
+/// Dials with `grant`, and returns the dialler's and the listener's error.
 async fn refused(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
     let mut listener = Node::start(1, &[listen]).await;
     let mut dialler = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
@@ -15,7 +15,7 @@ async fn refused(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
     let (Happening::DialFailed { why: reported, .. }, Happening::Refused { why, peer, .. }) =
         tokio::join!(dialler.next(), listener.next())
     else {
-        panic!("both are told")
+        panic!("both sides report the refusal")
     };
     assert_eq!(peer, Some(dialler.id));
     (reported, why)
@@ -89,11 +89,11 @@ async fn an_invite_is_redeemed_by_one_key() {
         let Redeemed { grant, inviter: found, address } = redeemed.clone();
         assert_eq!(grant.verify(inviter.admission.grant.overlay(), key(2).id()), Ok(Role::Member));
         assert_eq!((found, address), (inviter.id, inviter.addresses[0]));
-        // A lost reply burns nothing, but nobody else gets in.
+        // The same key may redeem the invite again, in case the reply was lost. Another key may not.
         assert_eq!(redeem(&key(2), &good, TIMEOUT).await.unwrap(), redeemed);
         assert_eq!(why(redeem(&key(3), &good, TIMEOUT).await), RefusalReason::InviteUsed);
         assert_eq!(why(redeem(&key(3), &invite(&inviter, 7), TIMEOUT).await), RefusalReason::InviteUnknown);
-        // And with the grant one connects.
+        // The issued grant admits the joiner.
         let mut joiner = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
         connect(&mut joiner, &mut inviter).await;
     }
@@ -131,7 +131,7 @@ async fn redeem_skips_another_node_at_one_of_the_addresses() {
     assert_eq!(redeem(&key(4), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
 }
 
-/// A node that stands in the inviter's place gives the joiner a grant of its own overlay, and cannot prove that it knows the secret.
+/// An impostor issues a grant, but can't prove that it knows the secret.
 #[tokio::test]
 async fn an_inviter_without_the_secret_is_rejected() {
     let inviter = Node::start(1, &[]).await;

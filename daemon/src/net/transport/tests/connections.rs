@@ -1,4 +1,4 @@
-//! Connections that come, double, break and end.
+//! Opening, replacing, losing and closing connections.
 
 use super::harness::*;
 use crate::net::transport::{DialFailure, DisconnectReason, Happening, NetworkError, free_port, start};
@@ -59,7 +59,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
     assert!(most.contains(&2), "at least one pair did dial at the same time: {most:?}");
 }
 
-/// A node in a runtime of its own, which can be killed: its sockets close and nobody says goodbye.
+/// Starts a node in its own runtime. Dropping the runtime closes its sockets without a goodbye.
 async fn killable(seed: u8, listen: &'static [&'static str]) -> (tokio::runtime::Runtime, Node) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let node = runtime.spawn(Node::start(seed, listen)).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_restarted_peer_replaces_its_old_connection() {
     let (runtime, mut b) = killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
-    // Gone without a packet; over QUIC nobody notices for seconds.
+    // The node dies silently, which QUIC notices only after its idle timeout.
     runtime.shutdown_background();
     drop(b);
     let mut b = Node::start(2, &[QUIC]).await;
@@ -183,7 +183,7 @@ async fn tcp_is_preferred_on_loopback() {
         .await;
     assert_eq!(address.transport, Kind::Tcp);
     a.until_connected(b.id).await;
-    // A second dial has nothing to do.
+    // A dial to a connected peer has no effect.
     b.dial(&a);
     assert_eq!(ends(&b.during(300).await), Vec::<&Happening>::new());
 }

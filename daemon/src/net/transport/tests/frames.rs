@@ -1,4 +1,4 @@
-//! Frames on lanes, by peers that keep the rules and by members that do not.
+//! Frames on lanes: delivery, backpressure and protocol violations.
 
 use super::harness::*;
 use crate::net::transport::{DisconnectReason, Happening, SendError};
@@ -118,7 +118,7 @@ fn disconnected(happening: &Happening) -> Option<DisconnectReason> {
     }
 }
 
-/// Sends these bytes on each lane, closes it if `close`, and checks how the node describes it.
+/// Sends `bytes` on each lane, closes the lane if `close`, and checks the disconnect reason.
 async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static str) {
     for lane in Lane::ALL {
         let mut node = Node::start(1, &[listen]).await;
@@ -137,7 +137,7 @@ async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static 
             () = async { crate::net::transport::exchange::linger(raw.muxer).await; std::future::pending().await } => unreachable!(),
         };
         assert_eq!(reason, DisconnectReason::Misbehaved(expected), "{lane:?} over {listen}");
-        // Nothing is left of it, and the node still serves others.
+        // The node still accepts other peers.
         let mut other = Node::start(3, &[listen]).await;
         connect(&mut other, &mut node).await;
     }

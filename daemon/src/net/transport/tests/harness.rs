@@ -1,4 +1,4 @@
-//! Nodes, an invite book, and a peer that speaks the protocol by hand so that it can break it.
+//! Test nodes, an in-memory `Admission`, and a raw peer that can violate the protocol.
 
 use crate::net::kad::tests::MemoryBlobStore;
 use crate::net::transport::address::to_multiaddr;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 pub(super) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 pub(super) const HOUR_MS: u64 = 3_600_000;
-/// Far above what anything takes, far below what a person waits.
+/// The timeout of every wait, generous for a loaded machine.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn key(seed: u8) -> Keypair {
@@ -37,17 +37,17 @@ pub(super) fn grant_for(node: NodeId) -> Grant {
     Grant::by_root(&root(), node, Role::Member)
 }
 
-/// Each invite's secret, its end, and the node that redeemed it.
+/// Each invite's secret, its expiry, and the node that redeemed it.
 type Invites = Vec<(Secret, WallTime, Option<NodeId>)>;
 
-/// Decides as a daemon does, from memory.
+/// An [`Admission`] that keeps evictions and invites in memory.
 pub(super) struct FakeAdmission {
     pub(super) grant: Grant,
-    /// The node that has this book. Its grant may be another node's.
+    /// The id of the node. Its grant may name another node.
     me: Mutex<NodeId>,
     pub(super) evicted: Mutex<Vec<NodeId>>,
     invites: Arc<Mutex<Invites>>,
-    /// Gives a grant for any invite, with the proof of a secret that it made up.
+    /// Issues a grant for any invite, with the proof of a wrong secret.
     pub(super) admit_all: AtomicBool,
 }
 
@@ -102,7 +102,7 @@ impl Admission for FakeAdmission {
                     Ok(Admitted::Member(Box::new(grant)))
                 }
                 Proof::Invite(shown) => {
-                    // As if it were written to disk.
+                    // Simulates the write to disk.
                     tokio::time::sleep(Duration::from_millis(5)).await;
                     let mut invites = invites.lock().unwrap();
                     let (secret, not_after, by) = invites
@@ -175,22 +175,22 @@ impl Node {
         assert!(self.network.dial(other.id, other.addresses.clone()));
     }
 
-    /// The next happening.
+    /// The next event.
     pub(super) async fn next(&mut self) -> Happening {
-        timeout(TIMEOUT, self.inbox.next()).await.expect("something happens").expect("the network lives")
+        timeout(TIMEOUT, self.inbox.next()).await.expect("an event in time").expect("the network is running")
     }
 
-    /// The first happening that `wanted` takes; what comes before it is forgotten.
+    /// Discards events until `wanted` returns a value.
     pub(super) async fn until<T>(&mut self, mut wanted: impl FnMut(&Happening) -> Option<T>) -> T {
         let search = async {
             loop {
-                let happening = self.inbox.next().await.expect("the network lives");
+                let happening = self.inbox.next().await.expect("the network is running");
                 if let Some(found) = wanted(&happening) {
                     return found;
                 }
             }
         };
-        timeout(TIMEOUT, search).await.expect("what is waited for happens")
+        timeout(TIMEOUT, search).await.expect("the event in time")
     }
 
     pub(super) async fn until_connected(&mut self, other: NodeId) {
@@ -211,7 +211,7 @@ impl Node {
         .await
     }
 
-    /// Everything that happens within `ms`.
+    /// Collects all events for `ms` milliseconds.
     pub(super) async fn during(&mut self, ms: u64) -> Vec<Happening> {
         let mut all = Vec::new();
         let collect = async {
@@ -237,7 +237,7 @@ pub(super) async fn pair(listen: &str) -> (Node, Node) {
     (a, b)
 }
 
-/// A peer that does by hand what it likes.
+/// A peer without a swarm, whose substreams the test writes byte by byte.
 pub(super) struct RawPeer {
     pub(super) muxer: StreamMuxerBox,
     // QUIC's sockets live in the transport.
@@ -324,7 +324,7 @@ impl RawPeer {
         timeout(TIMEOUT, exchange::drive(&mut self.muxer, read)).await.expect("in time").unwrap()
     }
 
-    /// Until the other side closes.
+    /// Waits until the other side closes the connection.
     pub(super) async fn closed(self) {
         timeout(TIMEOUT, exchange::linger(self.muxer)).await.expect("the other side closes");
     }

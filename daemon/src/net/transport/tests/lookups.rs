@@ -1,4 +1,4 @@
-//! Kademlia among members: who holds a blob is found by asking, and only members that are connected are asked.
+//! Kademlia lookups among members query only connected peers.
 
 use super::harness::{FakeAdmission, Node, TCP, config, connect, grant_for, key};
 use crate::net::kad::Shelf;
@@ -17,7 +17,7 @@ async fn node(seed: u8, shelf: Arc<dyn Shelf>) -> Node {
     Node { id: key(seed).id(), network, inbox, addresses, admission }
 }
 
-/// Answers every question with the same blob.
+/// Returns the same blob for every key.
 struct Liar;
 
 impl Shelf for Liar {
@@ -38,10 +38,10 @@ async fn a_lookup_finds_a_blob_of_a_connected_member() {
 
     let found = async |node: &Node, blob: &[u8]| node.network.find_blob(BlobHash::of(blob)).await;
     assert_eq!(found(&ada, b"bob's").await.as_deref(), Some(&b"bob's"[..]));
-    assert_eq!(found(&ada, b"ada's").await.as_deref(), Some(&b"ada's"[..]), "its own needs nobody");
-    assert_eq!(found(&ada, b"nobody's").await, None, "a lie is not believed");
+    assert_eq!(found(&ada, b"ada's").await.as_deref(), Some(&b"ada's"[..]), "a local blob is found");
+    assert_eq!(found(&ada, b"nobody's").await, None, "a blob with the wrong hash is ignored");
     assert_eq!(found(&bob, b"ada's").await.as_deref(), Some(&b"ada's"[..]));
-    // Ada has told bob where eve is, but whom to dial is not for a walk to decide.
+    // Bob has learned eve's address from ada, but a lookup never dials.
     assert_eq!(found(&bob, b"nobody's").await, None);
-    assert!(bob.during(300).await.is_empty(), "nobody was dialled");
+    assert!(bob.during(300).await.is_empty(), "no peer was dialled");
 }

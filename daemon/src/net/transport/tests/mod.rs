@@ -1,4 +1,4 @@
-//! Scenarios on the loopback: real sockets, real time, every wait bounded.
+//! Tests with real sockets on loopback. Every wait has a timeout.
 
 mod admission;
 mod connections;

@@ -1,4 +1,4 @@
-//! Those who were never let in: they reach nobody but the admission.
+//! Unauthenticated peers reach no protocol but admission, and don't block members.
 
 use super::harness::*;
 use crate::net::transport::address::to_multiaddr;
@@ -25,7 +25,7 @@ fn refusal(happening: &Happening) -> Option<RefusalReason> {
     }
 }
 
-/// A plain libp2p program with identify, as anybody could write it.
+/// A plain libp2p program with identify.
 fn plain_swarm(kind: Kind) -> Swarm<identify::Behaviour> {
     let keypair = libp2p_keypair(&key(50)).unwrap();
     let identify = identify::Behaviour::new(identify::Config::new("/ipfs/1".to_owned(), keypair.public()));
@@ -115,7 +115,7 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     assert_eq!(reported.err(), Some(DialFailure::Denied(ours)));
     assert_eq!(node.until(refusal).await, RefusalReason::Version { min: 40, max: 42 });
 
-    // A later shape of the exchange itself is told the same.
+    // A newer version of the exchange itself gets the same refusal.
     let mut raw = RawPeer::connect(3, node.addresses[0]).await;
     let mut bytes = bytes_of(&hello);
     bytes[11] = 9;
@@ -129,7 +129,7 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
 async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut node = Node::start(1, &[TCP]).await;
     let start_time = Instant::now();
-    // One says nothing after the encryption, one sends half a message, one does not even encrypt.
+    // The first peer is silent after encryption, the second sends half a message, the third never starts encryption.
     let raw = RawPeer::connect(2, node.addresses[0]).await;
     let mut half = RawPeer::connect(3, node.addresses[0]).await;
     let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;
@@ -179,7 +179,7 @@ async fn a_full_admission_queue_refuses_until_it_drains() {
         waiting.push(tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap());
     }
     assert_eq!(node.until(refusal).await, RefusalReason::Busy);
-    // When they are gone, there is room again.
+    // Closed connections free their slots.
     drop(waiting);
     tokio::time::sleep(Duration::from_millis(200)).await;
     let mut other = Node::start(2, &[]).await;
@@ -200,7 +200,7 @@ async fn many_idle_connections_do_not_block_a_member() {
 
 #[tokio::test]
 async fn an_unanswered_dial_times_out() {
-    // Accept, and say nothing.
+    // These sockets never answer.
     let tcp = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let quic = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut node = Node::start(1, &[]).await;
