@@ -10,7 +10,7 @@ use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
 use libp2p::core::upgrade::Version;
-use libp2p::{PeerId, Transport, identity, noise, quic, tcp, yamux};
+use libp2p::{PeerId, Transport, identity, noise, quic, yamux};
 use std::error::Error;
 use std::time::Duration;
 use std::{fmt, io};
@@ -73,7 +73,7 @@ fn tcp_and_quic(
     quic_streams_max: usize,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegments::new(tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)));
+    let tcp = SmallSegments::new();
     let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(AsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);

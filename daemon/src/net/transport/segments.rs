@@ -28,8 +28,8 @@ const SEGMENT_BYTES_MAX: u32 = 1_188;
 pub(super) struct SmallSegments(Tcp);
 
 impl SmallSegments {
-    pub(super) fn new(listening: Tcp) -> Self {
-        SmallSegments(listening)
+    pub(super) fn new() -> Self {
+        SmallSegments(Tcp::new(libp2p::tcp::Config::new().nodelay(true)))
     }
 }
 
@@ -73,4 +73,20 @@ async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
         tracing::debug!(%to, %error, "the segment size stays as the system chooses it");
     }
     Ok(TcpStream(socket.connect(to).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::StreamExt;
+
+    #[tokio::test]
+    async fn both_ends_disable_nagles_algorithm() {
+        let mut listener = SmallSegments::new().boxed();
+        listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+        let address = listener.select_next_some().await.into_new_address().unwrap();
+        let dialled = connect(from_multiaddr(&address).unwrap().socket).await.unwrap();
+        let (accepted, _) = listener.select_next_some().await.into_incoming().unwrap();
+        assert!(dialled.0.nodelay().unwrap() && accepted.await.unwrap().0.nodelay().unwrap());
+    }
 }

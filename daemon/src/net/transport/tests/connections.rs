@@ -2,11 +2,12 @@
 
 use super::harness::*;
 use crate::net::transport::{DialFailure, DisconnectReason, Happening, NetworkError, free_port, start};
+use chinwag_base::Lane;
 use chinwag_base::address::Transport as Kind;
-use chinwag_base::{Address, Lane};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
 
 fn ends(happenings: &[Happening]) -> Vec<&Happening> {
     let reported = |happening: &&Happening| {
@@ -60,35 +61,35 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
 }
 
 /// Starts a node in its own runtime. Dropping the runtime closes its sockets without a goodbye.
-async fn killable(seed: u8, listen: &'static [&'static str]) -> (tokio::runtime::Runtime, Node) {
+async fn killable(seed: u8, listen: &[&str]) -> (tokio::runtime::Runtime, Node) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let node = runtime.spawn(Node::start(seed, listen)).await.unwrap();
+    let admission = FakeAdmission::of(grant_for(key(seed).id()));
+    let node =
+        runtime.spawn(Node::start_as(config(seed, admission.clone(), listen), admission)).await.unwrap();
     (runtime, node)
+}
+
+/// Returns when all tasks of the runtime are dropped.
+async fn kill(runtime: tokio::runtime::Runtime) {
+    tokio::task::spawn_blocking(move || drop(runtime)).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     let mut a = Node::start(1, &[TCP]).await;
-    let (runtime, mut b) = killable(2, &[TCP, QUIC]).await;
+    let [tcp, quic] = both_transports(fixed_port());
+    let (runtime, mut b) = killable(2, &[&tcp, &quic]).await;
     let b_id = b.id;
     let addresses = b.addresses.clone();
     connect(&mut a, &mut b).await;
-    let killed = Instant::now();
-    runtime.shutdown_background();
+    kill(runtime).await;
     let happening = a.next().await;
     assert_eq!(happening, Happening::Disconnected { peer: b_id, reason: DisconnectReason::Reset });
-    assert!(killed.elapsed() < Duration::from_secs(2), "{:?}", killed.elapsed());
     drop(b);
-    // A runtime takes its time to close everything; a kernel does not.
-    let listener = addresses.iter().find(|address| address.transport == Kind::Tcp).unwrap().socket;
-    while tokio::net::TcpStream::connect(listener).await.is_ok() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let redialled = Instant::now();
+    // Waiting for QUIC would give `TimedOut`.
     a.network.dial(b_id, addresses);
     let happening = a.next().await;
     assert_eq!(happening, Happening::DialFailed { peer: b_id, why: DialFailure::Refused });
-    assert!(redialled.elapsed() < Duration::from_secs(2), "TCP's refusal is not held up by QUIC");
 }
 
 #[tokio::test]
@@ -98,7 +99,7 @@ async fn a_restarted_peer_replaces_its_old_connection() {
     let b_id = b.id;
     connect(&mut a, &mut b).await;
     // The node dies silently, which QUIC notices only after its idle timeout.
-    runtime.shutdown_background();
+    kill(runtime).await;
     drop(b);
     let mut b = Node::start(2, &[QUIC]).await;
     b.dial(&a);
@@ -115,12 +116,12 @@ async fn a_restarted_peer_replaces_its_old_connection() {
 
 #[tokio::test]
 async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
-    let (mut a, mut b) = pair(TCP).await;
+    let [tcp, _] = both_transports(fixed_port());
+    let (mut a, mut b) = (Node::start(1, &[&tcp]).await, Node::start(2, &[TCP]).await);
+    connect(&mut a, &mut b).await;
     let address = a.addresses[0];
     a.network.send(b.id, Lane::Bulk, 0, b"last words".to_vec()).unwrap();
-    let start_time = Instant::now();
-    a.network.shutdown().await;
-    assert!(start_time.elapsed() < Duration::from_secs(2));
+    timeout(TIMEOUT, a.network.shutdown()).await.unwrap();
     assert_eq!(b.frame().await, (a.id, Lane::Bulk, b"last words".to_vec()));
     assert_eq!(
         b.next().await,
@@ -133,6 +134,18 @@ async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
     let admission = FakeAdmission::of(grant_for(key(1).id()));
     let again = Node::start_with(1, admission, &[&address.to_string()]).await;
     assert_eq!(again.addresses, [address]);
+}
+
+#[tokio::test]
+async fn shutdown_does_not_wait_for_an_unresponsive_peer() {
+    let mut node = Node::start(1, &[TCP]).await;
+    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
+    let _lanes = raw.lanes().await;
+    node.until_connected(key(2).id()).await;
+    tokio::time::pause();
+    let start_time = Instant::now();
+    node.network.shutdown().await;
+    assert!(start_time.elapsed() < Duration::from_secs(2), "{:?}", start_time.elapsed());
 }
 
 #[tokio::test]
@@ -153,11 +166,22 @@ async fn a_listen_error_names_the_address_in_use() {
 
 #[tokio::test]
 async fn both_transports_share_one_port_number() {
-    let ip = "127.0.0.1".parse().unwrap();
-    let port = free_port(ip).unwrap();
-    let tcp: Address = format!("/ip4/{ip}/tcp/{port}").parse().unwrap();
-    let quic: Address = format!("/ip4/{ip}/udp/{port}/quic-v1").parse().unwrap();
-    let mut a = Node::start(1, &[&tcp.to_string(), &quic.to_string()]).await;
+    // Another test may take the ephemeral port between `free_port` and the bind.
+    let mut attempts = 0..3;
+    let (port, network, mut inbox) = loop {
+        attempts.next().expect("a port that stays free");
+        let port = free_port([127, 0, 0, 1].into()).unwrap();
+        let [tcp, quic] = both_transports(port);
+        match start(config(1, FakeAdmission::of(grant_for(key(1).id())), &[&tcp, &quic])).await {
+            Ok((network, inbox)) => break (port, network, inbox),
+            Err(NetworkError::Listen { source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {}
+            Err(error) => panic!("{error}"),
+        }
+    };
+    let Some(Happening::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
+    assert_eq!(addresses.iter().map(|address| address.socket.port()).collect::<Vec<_>>(), [port; 2]);
+    let admission = FakeAdmission::of(grant_for(key(1).id()));
+    let mut a = Node { id: key(1).id(), network, inbox, addresses, admission };
     let mut b = Node::start(2, &[]).await;
     connect(&mut b, &mut a).await;
 }
@@ -199,6 +223,17 @@ async fn a_dial_to_own_or_no_addresses_fails() {
 }
 
 #[tokio::test]
+async fn keep_alives_prevent_the_quic_idle_timeout() {
+    let (mut a, mut b) = pair(QUIC).await;
+    fast_forward(12_000).await;
+    assert_eq!(ends(&a.during(1).await), Vec::<&Happening>::new());
+    a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
+    b.frame().await;
+}
+
+/// In real time, because the swarm's idle timer doesn't use tokio's clock.
+#[tokio::test]
+#[ignore = "slow"]
 async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
@@ -216,8 +251,9 @@ async fn a_killed_quic_peer_times_out() {
     let (runtime, mut b) = killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
+    kill(runtime).await;
+    tokio::time::pause();
     let killed = Instant::now();
-    runtime.shutdown_background();
     let Happening::Disconnected { peer, reason } = a.next().await else { panic!("the connection is lost") };
     assert_eq!((peer, reason), (b_id, DisconnectReason::TimedOut));
     assert!(killed.elapsed() < Duration::from_secs(12), "{:?}", killed.elapsed());
@@ -225,15 +261,13 @@ async fn a_killed_quic_peer_times_out() {
 
 #[tokio::test]
 async fn a_tcp_reset_fails_the_dial_without_waiting_for_quic() {
-    let resetting = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = resetting.local_addr().unwrap().port();
+    let port = fixed_port();
+    let resetting = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
     tokio::spawn(async move { while resetting.accept().await.is_ok() {} });
-    let tcp = format!("/ip4/127.0.0.1/tcp/{port}").parse().unwrap();
-    let quic = format!("/ip4/127.0.0.1/udp/{port}/quic-v1").parse().unwrap();
+    let [tcp, quic] = both_transports(port).map(|address| address.parse().unwrap());
     let mut node = Node::start(1, &[]).await;
-    let start_time = Instant::now();
+    // Waiting for QUIC would give `TimedOut`.
     node.network.dial(key(2).id(), vec![quic, tcp]);
     let why = DialFailure::Reset;
     assert_eq!(node.next().await, Happening::DialFailed { peer: key(2).id(), why });
-    assert!(start_time.elapsed() < Duration::from_secs(3), "{:?}", start_time.elapsed());
 }

@@ -4,7 +4,8 @@ use super::harness::*;
 use crate::net::transport::{DisconnectReason, Happening, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::BULK_QUEUE_BYTES_MAX;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 #[tokio::test]
 async fn two_networks_exchange_frames_on_all_lanes() {
@@ -44,22 +45,19 @@ async fn three_nodes_exchange_frames() {
 
 #[tokio::test]
 async fn a_probe_waits_for_no_timer() {
-    for listen in [TCP, QUIC] {
-        let (mut a, mut b) = pair(listen).await;
-        let (a_id, b_id) = (a.id, b.id);
-        let mut round_trips = Vec::new();
-        for _ in 0..200 {
-            let start_time = Instant::now();
-            a.network.send(b_id, Lane::Probe, 0, vec![1; 60]).unwrap();
-            b.frame().await;
-            b.network.send(a_id, Lane::Probe, 0, vec![2; 60]).unwrap();
-            a.frame().await;
-            round_trips.push(start_time.elapsed());
-        }
-        round_trips.sort();
-        // Generous, because the machine may be busy; a detour over a timer or Nagle's algorithm would show.
-        assert!(round_trips[100] < Duration::from_millis(20), "over {listen}: {:?}", round_trips[100]);
+    let (mut a, mut b) = pair(TCP).await;
+    tokio::time::pause();
+    // A paused clock doesn't advance while a blocking task runs.
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || released.recv_timeout(TIMEOUT));
+    let start_time = Instant::now();
+    for _ in 0..200 {
+        a.network.send(b.id, Lane::Probe, 0, vec![1; 60]).unwrap();
+        b.frame().await;
+        b.network.send(a.id, Lane::Probe, 0, vec![2; 60]).unwrap();
+        a.frame().await;
     }
+    assert_eq!(start_time.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test]

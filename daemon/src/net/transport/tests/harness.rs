@@ -224,6 +224,36 @@ impl Node {
     }
 }
 
+/// A port that is free for TCP and UDP, and below the ephemeral range. While a test has released it, the kernel can't
+/// assign it to another test's socket.
+pub(super) fn fixed_port() -> u16 {
+    let is_free = |port: &u16| {
+        let address = ("127.0.0.1", *port);
+        std::net::TcpListener::bind(address).is_ok() && std::net::UdpSocket::bind(address).is_ok()
+    };
+    std::iter::repeat_with(|| rand::random_range(10_000..30_000))
+        .take(100)
+        .find(is_free)
+        .expect("a free port")
+}
+
+/// The TCP and the QUIC address of a loopback port.
+pub(super) fn both_transports(port: u16) -> [String; 2] {
+    [format!("/ip4/127.0.0.1/tcp/{port}"), format!("/ip4/127.0.0.1/udp/{port}/quic-v1")]
+}
+
+/// Advances tokio's clock by `ms`, in steps between which the sockets are polled. A paused clock would instead jump
+/// to the next timeout whenever a task waits for a socket.
+pub(super) async fn fast_forward(ms: u64) {
+    const STEP_MS: u64 = 100;
+    for _ in 0..ms.div_ceil(STEP_MS) {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_millis(STEP_MS)).await;
+        tokio::time::resume();
+    }
+}
+
 pub(super) async fn connect(a: &mut Node, b: &mut Node) {
     a.dial(b);
     let (a_id, b_id) = (a.id, b.id);

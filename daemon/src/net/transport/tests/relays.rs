@@ -73,10 +73,10 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         connect_through(&mut a, &mut b, &[&relay]).await;
         // Neither end reads, so frames wait in queues and in the circuit for longer than a goodbye may take.
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
-        sleep(Duration::from_millis(500)).await;
+        fast_forward(500).await;
         a.dial(&b);
-        sleep(Duration::from_secs(3)).await;
         assert!(matches!(a.next().await, Happening::Rerouted { path, .. } if path.is_direct()));
+        fast_forward(3_000).await;
         tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
         let closed = async {
             while a.network.shared.connections.load(Ordering::Relaxed) > 2 {
@@ -85,7 +85,8 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         };
         timeout(TIMEOUT, closed).await.expect("the circuit is closed");
     };
-    tokio::join!(takes_over(TCP), takes_over(QUIC));
+    takes_over(TCP).await;
+    takes_over(QUIC).await;
 }
 
 #[tokio::test]
@@ -148,10 +149,8 @@ async fn a_circuit_outlives_the_retirement_of_its_connection_to_the_relay() {
     first.write(&mut stream, target.id.as_bytes()).await;
     let mut second = RawPeer::admitted(8, relay.addresses[0]).await;
     let _lanes = second.lanes().await;
-    assert!(
-        timeout(Duration::from_millis(2_500), first.read_frame(&mut lanes[0])).await.is_err(),
-        "no goodbye yet"
-    );
+    let goodbye = timeout(Duration::from_millis(2_500), first.read_frame(&mut lanes[0]));
+    assert!(tokio::join!(goodbye, fast_forward(2_500)).0.is_err(), "no goodbye yet");
     drop(stream);
     assert!(first.read_frame(&mut lanes[0]).await.is_empty(), "a goodbye");
 }

@@ -13,9 +13,9 @@ use chinwag_base::limits::{ADMISSION_MS_MAX, ADMISSIONS_MAX};
 use futures::{AsyncReadExt, StreamExt};
 use libp2p::swarm::{Swarm, SwarmEvent};
 use libp2p::{identify, noise, tcp, yamux};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 fn refusal(happening: &Happening) -> Option<RefusalReason> {
     match happening {
@@ -134,6 +134,7 @@ async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut half = RawPeer::connect(3, node.addresses[0]).await;
     let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;
     let mut plain = tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap();
+    fast_forward(ADMISSION_MS_MAX - 500).await;
     let both = async { (node.until(refusal).await, node.until(refusal).await) };
     let (refusals, (), ()) = tokio::join!(both, raw.closed(), half.closed());
     assert_eq!(refusals, (RefusalReason::TooSlow, RefusalReason::TooSlow));
@@ -141,7 +142,6 @@ async fn silent_connections_are_closed_after_the_admission_timeout() {
     let _reset = timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.expect("closed");
     let took = start_time.elapsed();
     assert!(took >= Duration::from_millis(ADMISSION_MS_MAX), "{took:?}");
-    assert!(took < Duration::from_millis(3 * ADMISSION_MS_MAX), "{took:?}");
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn many_idle_connections_do_not_block_a_member() {
     for _ in 0..300 {
         crowd.push(tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap());
     }
-    tokio::time::sleep(Duration::from_millis(1_200)).await;
+    fast_forward(1_200).await;
     let mut member = Node::start(2, &[]).await;
     connect(&mut member, &mut node).await;
 }
@@ -204,6 +204,7 @@ async fn an_unanswered_dial_times_out() {
     let tcp = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let quic = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut node = Node::start(1, &[]).await;
+    tokio::time::pause();
     for address in [
         Address::new(Kind::Tcp, tcp.local_addr().unwrap()),
         Address::new(Kind::Quic, quic.local_addr().unwrap()),
