@@ -4,7 +4,7 @@ use super::{clocks, quic, span};
 use crate::engine;
 use crate::engine::gauges::Gauges;
 use crate::engine::health;
-use crate::net::mdns::{Lan, LanLink};
+use crate::net::mdns::{LinkStatus, MdnsStatus};
 use crate::net::nat::Report;
 use crate::ops::join::format_sockets;
 use crate::ops::members::{OFFLINE, isolation_problem};
@@ -109,8 +109,9 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
     findings.extend(report.finding());
     let mut lan = lock(shared.lan()).clone();
     let now = clock::now();
-    lan.in_vain
-        .retain(|(peer, heard)| !gauges.connections.contains_key(peer) && now.since(*heard) < HEARD_WITHIN);
+    lan.retain_unreachable(|(peer, heard)| {
+        !gauges.connections.contains_key(peer) && now.since(*heard) < HEARD_WITHIN
+    });
     findings.extend(multicast(shared.config().mdns, &lan));
     let clocks = engine.clocks().differences(clock::now(), clock::wall());
     let named = clocks
@@ -351,23 +352,24 @@ fn quic_port(other: &Other, connected: &Address) -> Option<SocketAddr> {
     same.or_else(elsewhere).map(|address| address.socket)
 }
 
-fn multicast(wanted: bool, lan: &Lan) -> Vec<Finding> {
+fn multicast(wanted: bool, lan: &MdnsStatus) -> Vec<Finding> {
     if !wanted {
         return vec![Finding::unknown(
             "multicast",
             "turned off, so members on the local network are not found automatically",
         )];
     }
-    if lan.service.is_none() {
+    if lan.links().is_empty() {
         let message = "not used: it listens on loopback only, or no interface has an address";
         return vec![Finding::unknown("multicast", message)];
     }
-    let mut findings: Vec<Finding> = lan.links.iter().map(multicast_on).collect();
-    if !lan.in_vain.is_empty() {
-        let peers: Vec<String> = lan.in_vain.iter().take(NAMED_MAX).map(|(peer, _)| peer.short()).collect();
+    let mut findings: Vec<Finding> = lan.links().iter().map(multicast_on).collect();
+    if !lan.unreachable().is_empty() {
+        let peers: Vec<String> =
+            lan.unreachable().iter().take(NAMED_MAX).map(|(peer, _)| peer.short()).collect();
         let message = format!(
             "{} members announce themselves on the local network, but no connection to them can be opened: {}",
-            lan.in_vain.len(),
+            lan.unreachable().len(),
             peers.join(", ")
         );
         findings.push(Finding::warning(
@@ -379,8 +381,8 @@ fn multicast(wanted: bool, lan: &Lan) -> Vec<Finding> {
     findings
 }
 
-fn multicast_on(link: &LanLink) -> Finding {
-    let LanLink { ip, sent, own, others, fault } = link;
+fn multicast_on(link: &LinkStatus) -> Finding {
+    let LinkStatus { ip, sent, own, others, fault } = link;
     let route = match ip {
         IpAddr::V4(_) => "ip route add 224.0.0.0/4 dev INTERFACE, or turn it off: --no-mdns",
         IpAddr::V6(_) => "ip -6 route add ff00::/8 dev INTERFACE table local, or turn it off: --no-mdns",
@@ -447,15 +449,15 @@ mod tests {
 
     #[test]
     fn multicast_is_judged_by_what_comes_back() {
-        let link = |sent, own, others, fault: Option<&str>| LanLink {
+        let link = |sent, own, others, fault: Option<&str>| LinkStatus {
             ip: IpAddr::from([10, 0, 0, 1]),
             sent,
             own,
             others,
             fault: fault.map(Into::into),
         };
-        let lan = |links| Lan { service: Some("s".into()), links, in_vain: Vec::new() };
-        let verdicts = |wanted, lan: &Lan| {
+        let lan = |links| MdnsStatus::new(links, Vec::new());
+        let verdicts = |wanted, lan: &MdnsStatus| {
             let findings = multicast(wanted, lan);
             assert!(findings.iter().all(|f| f.verdict.needs_action() != f.tries.is_empty()), "{findings:?}");
             findings.iter().map(|f| f.verdict).collect::<Vec<_>>()
@@ -468,11 +470,11 @@ mod tests {
         ]);
         assert_eq!(verdicts(true, &all), [Verdict::Good, Verdict::Warning, Verdict::Warning, Verdict::Good]);
         assert_eq!(verdicts(false, &all), [Verdict::Unknown]);
-        assert_eq!(verdicts(true, &Lan::default()), [Verdict::Unknown]);
-        let crowd = Lan {
-            in_vain: vec![(NodeId::from_bytes([3; 32]), Moment::from_millis(0))],
-            ..lan(vec![link(1, 1, 5, None)])
-        };
+        assert_eq!(verdicts(true, &MdnsStatus::default()), [Verdict::Unknown]);
+        let crowd = MdnsStatus::new(
+            vec![link(1, 1, 5, None)],
+            vec![(NodeId::from_bytes([3; 32]), Moment::from_millis(0))],
+        );
         assert_eq!(verdicts(true, &crowd), [Verdict::Good, Verdict::Warning]);
     }
 

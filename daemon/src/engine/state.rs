@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
-use crate::net::mdns::Lan;
+use crate::net::mdns::MdnsStatus;
 use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
@@ -45,7 +45,7 @@ pub(crate) struct State {
     /// The operator's current tags; `config` has those of the start.
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
-    lan: Mutex<Lan>,
+    lan: Mutex<MdnsStatus>,
     reported: Problems,
 }
 
@@ -142,7 +142,7 @@ impl State {
     }
 
     /// The status of discovery on the local network.
-    pub(crate) fn lan(&self) -> &Mutex<Lan> {
+    pub(crate) fn lan(&self) -> &Mutex<MdnsStatus> {
         &self.lan
     }
 

@@ -1,107 +1,106 @@
-//! Which announcements are worth a dial.
+//! Back-off for dials to announced peers.
 //!
-//! A member that is heard on the network and not connected is handed to membership, which dials it. If it is still not
-//! connected when it is heard again, that was in vain: the pause before it is handed on again doubles. A node that announces
-//! itself under our overlay's name and does not admit us (a stranger that has heard the name, a member whose grant has
-//! ended) is thus handed on ever more rarely, and all of them together a bounded number of times a minute, from a bounded
-//! memory. Membership has bounds of its own for what it was handed: 64 such peers, each dialled a minute apart at last.
+//! An announced peer that isn't connected is passed to membership, which dials it. If it still isn't connected at a
+//! later announcement, the back-off doubles. So a node that announces our service but doesn't admit us (a non-member,
+//! or a member whose grant has expired) is dialled ever more rarely. Dials to unknown peers per minute and the number
+//! of tracked peers are bounded.
 
 use chinwag_base::limits::{ADDRESSES_MAX, LAN_PEERS_MAX, LAN_STRANGERS_PER_MINUTE_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first pause, long enough for a dial of both transports.
-const PAUSE_MIN: Duration = Duration::from_secs(3);
-/// The longest pause for a node that is no known member.
-const PAUSE_STRANGER_MAX: Duration = Duration::from_secs(3_600);
-/// The longest pause for a member that we know: it may have been out of reach, and be back.
-const PAUSE_MEMBER_MAX: Duration = Duration::from_secs(60);
+/// The first back-off, long enough for a dial of both transports.
+const BACKOFF_MIN: Duration = Duration::from_secs(3);
+/// The longest back-off for a peer that isn't a known member.
+const BACKOFF_UNKNOWN_MAX: Duration = Duration::from_secs(3_600);
+/// The longest back-off for a known member, which may have been unreachable only for a while.
+const BACKOFF_MEMBER_MAX: Duration = Duration::from_secs(60);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// What is known of the node that announces itself.
+/// Membership's view of an announced peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// A member that is connected already.
+pub(crate) enum PeerStatus {
+    /// A connected member.
     Connected,
-    /// A known member.
+    /// A known member without a connection.
     Member,
-    /// No known member.
-    Stranger,
+    /// Not in the member list.
+    Unknown,
 }
 
 #[derive(Debug)]
-struct Tried {
-    /// The newest addresses first: one member is heard on each network that it shares with us.
+struct Peer {
+    /// Newest first: a member announces itself on each network that it shares with us.
     addresses: Vec<Address>,
-    vain: u32,
-    heard: Moment,
-    again: Moment,
+    dials: u32,
+    last_announced: Moment,
+    next_dial: Moment,
 }
 
-/// Those that were heard and are not connected.
+/// The announced peers that aren't connected.
 #[derive(Debug, Default)]
-pub(crate) struct Hits {
-    tried: BTreeMap<NodeId, Tried>,
-    minute: Moment,
-    strangers: usize,
+pub(super) struct DialBackoff {
+    peers: BTreeMap<NodeId, Peer>,
+    window_start: Moment,
+    unknown_dials: usize,
 }
 
-impl Hits {
-    /// The addresses to dial, if this is worth a dial now.
-    pub(crate) fn heard(
+impl DialBackoff {
+    /// Records an announcement. Returns the addresses to dial, if a dial is due.
+    pub(super) fn on_announcement(
         &mut self,
         now: Moment,
         peer: NodeId,
         addresses: &[Address],
-        standing: Standing,
+        status: PeerStatus,
     ) -> Option<Vec<Address>> {
-        if standing == Standing::Connected {
-            self.tried.remove(&peer);
+        if status == PeerStatus::Connected {
+            self.peers.remove(&peer);
             return None;
         }
-        if !self.tried.contains_key(&peer) && self.tried.len() >= LAN_PEERS_MAX {
-            self.drop_most_hopeless();
+        if !self.peers.contains_key(&peer) && self.peers.len() >= LAN_PEERS_MAX {
+            self.evict_most_failed();
         }
-        let tried = self.tried.entry(peer).or_insert_with(|| Tried {
+        let entry = self.peers.entry(peer).or_insert_with(|| Peer {
             addresses: Vec::new(),
-            vain: 0,
-            heard: now,
-            again: now,
+            dials: 0,
+            last_announced: now,
+            next_dial: now,
         });
-        tried.heard = now;
+        entry.last_announced = now;
         let older: Vec<Address> =
-            tried.addresses.iter().filter(|a| !addresses.contains(a)).copied().collect();
-        tried.addresses = addresses.iter().copied().chain(older).take(ADDRESSES_MAX).collect();
-        if now < tried.again {
+            entry.addresses.iter().filter(|a| !addresses.contains(a)).copied().collect();
+        entry.addresses = addresses.iter().copied().chain(older).take(ADDRESSES_MAX).collect();
+        if now < entry.next_dial {
             return None;
         }
-        if standing == Standing::Stranger {
-            if now.since(self.minute) >= MINUTE {
-                (self.minute, self.strangers) = (now, 0);
+        if status == PeerStatus::Unknown {
+            if now.since(self.window_start) >= MINUTE {
+                (self.window_start, self.unknown_dials) = (now, 0);
             }
-            if self.strangers >= LAN_STRANGERS_PER_MINUTE_MAX {
+            if self.unknown_dials >= LAN_STRANGERS_PER_MINUTE_MAX {
                 return None;
             }
-            self.strangers += 1;
+            self.unknown_dials += 1;
         }
-        let longest = if standing == Standing::Member { PAUSE_MEMBER_MAX } else { PAUSE_STRANGER_MAX };
-        tried.again = now + (PAUSE_MIN * (1 << tried.vain.min(11))).min(longest);
-        tried.vain += 1;
-        Some(tried.addresses.clone())
+        let longest = if status == PeerStatus::Member { BACKOFF_MEMBER_MAX } else { BACKOFF_UNKNOWN_MAX };
+        entry.next_dial = now + (BACKOFF_MIN * (1 << entry.dials.min(11))).min(longest);
+        entry.dials += 1;
+        Some(entry.addresses.clone())
     }
 
-    /// Those that were dialled more than once and not connected when they were last heard, and when that was.
-    pub(crate) fn in_vain(&self) -> Vec<(NodeId, Moment)> {
-        let vain = self.tried.iter().filter(|(_, tried)| tried.vain > 1);
-        vain.map(|(peer, tried)| (*peer, tried.heard)).collect()
+    /// Peers that were dialled more than once without success, each with the time of its last announcement.
+    pub(super) fn unreachable(&self) -> Vec<(NodeId, Moment)> {
+        let dials = self.peers.iter().filter(|(_, entry)| entry.dials > 1);
+        dials.map(|(peer, entry)| (*peer, entry.last_announced)).collect()
     }
 
-    fn drop_most_hopeless(&mut self) {
+    fn evict_most_failed(&mut self) {
         let worst =
-            self.tried.iter().max_by_key(|(_, tried)| (tried.vain, tried.again)).map(|(peer, _)| *peer);
+            self.peers.iter().max_by_key(|(_, entry)| (entry.dials, entry.next_dial)).map(|(peer, _)| *peer);
         if let Some(peer) = worst {
-            self.tried.remove(&peer);
+            self.peers.remove(&peer);
         }
     }
 }
@@ -126,53 +125,63 @@ mod tests {
 
     #[test]
     fn failed_dials_back_off_exponentially() {
-        let mut hits = Hits::default();
-        // Heard every second for a day.
-        let dials = |hits: &mut Hits, standing| {
-            (0..86_400).filter(|s| hits.heard(at(*s), id(1), &[address(1)], standing).is_some()).count()
+        let mut backoff = DialBackoff::default();
+        // One announcement per second, for a day.
+        let dials = |backoff: &mut DialBackoff, status| {
+            (0..86_400)
+                .filter(|s| backoff.on_announcement(at(*s), id(1), &[address(1)], status).is_some())
+                .count()
         };
-        let stranger = dials(&mut hits, Standing::Stranger);
-        assert!((20..40).contains(&stranger), "{stranger}");
-        assert_eq!(hits.in_vain(), [(id(1), at(86_399))]);
-        let member = dials(&mut Hits::default(), Standing::Member);
+        let unknown = dials(&mut backoff, PeerStatus::Unknown);
+        assert!((20..40).contains(&unknown), "{unknown}");
+        assert_eq!(backoff.unreachable(), [(id(1), at(86_399))]);
+        let member = dials(&mut DialBackoff::default(), PeerStatus::Member);
         assert!((1_400..1_500).contains(&member), "{member}");
     }
 
     #[test]
     fn a_connection_resets_the_backoff() {
-        let mut hits = Hits::default();
+        let mut backoff = DialBackoff::default();
         for s in 0..1_000 {
-            hits.heard(at(s), id(1), &[address(1)], Standing::Stranger);
+            backoff.on_announcement(at(s), id(1), &[address(1)], PeerStatus::Unknown);
         }
-        assert_eq!(hits.heard(at(1_000), id(1), &[address(1)], Standing::Connected), None);
-        assert!(hits.in_vain().is_empty());
-        assert_eq!(hits.heard(at(1_001), id(1), &[address(1)], Standing::Member), Some(vec![address(1)]));
+        assert_eq!(backoff.on_announcement(at(1_000), id(1), &[address(1)], PeerStatus::Connected), None);
+        assert!(backoff.unreachable().is_empty());
+        assert_eq!(
+            backoff.on_announcement(at(1_001), id(1), &[address(1)], PeerStatus::Member),
+            Some(vec![address(1)])
+        );
     }
 
     #[test]
     fn addresses_from_several_networks_are_merged_newest_first() {
-        let mut hits = Hits::default();
-        assert_eq!(hits.heard(at(0), id(1), &[address(1)], Standing::Member), Some(vec![address(1)]));
-        assert_eq!(hits.heard(at(1), id(1), &[address(2)], Standing::Member), None);
-        let both = hits.heard(at(9), id(1), &[address(2)], Standing::Member);
+        let mut backoff = DialBackoff::default();
+        assert_eq!(
+            backoff.on_announcement(at(0), id(1), &[address(1)], PeerStatus::Member),
+            Some(vec![address(1)])
+        );
+        assert_eq!(backoff.on_announcement(at(1), id(1), &[address(2)], PeerStatus::Member), None);
+        let both = backoff.on_announcement(at(9), id(1), &[address(2)], PeerStatus::Member);
         assert_eq!(both, Some(vec![address(2), address(1)]));
         for n in 0..=255 {
-            hits.heard(at(10), id(1), &[address(n)], Standing::Member);
+            backoff.on_announcement(at(10), id(1), &[address(n)], PeerStatus::Member);
         }
-        let all = hits.heard(at(99), id(1), &[address(1)], Standing::Member).unwrap();
+        let all = backoff.on_announcement(at(99), id(1), &[address(1)], PeerStatus::Member).unwrap();
         assert_eq!((all.len(), all[0]), (ADDRESSES_MAX, address(1)));
     }
 
     #[test]
     fn unknown_peers_cost_bounded_dials_and_memory() {
-        let mut hits = Hits::default();
-        let crowd = (0..10_000).filter(|n| {
-            hits.heard(at(u64::from(*n) / 1_000), id(*n), &[address(1)], Standing::Stranger).is_some()
+        let mut backoff = DialBackoff::default();
+        let dialled = (0..10_000).filter(|n| {
+            backoff
+                .on_announcement(at(u64::from(*n) / 1_000), id(*n), &[address(1)], PeerStatus::Unknown)
+                .is_some()
         });
-        assert_eq!(crowd.count(), LAN_STRANGERS_PER_MINUTE_MAX);
-        assert!(hits.tried.len() <= LAN_PEERS_MAX, "{}", hits.tried.len());
-        // A member that we know has its dial all the same, and a stranger the next minute.
-        assert!(hits.heard(at(10), id(70_000), &[address(2)], Standing::Member).is_some());
-        assert!(hits.heard(at(61), id(70_001), &[address(2)], Standing::Stranger).is_some());
+        assert_eq!(dialled.count(), LAN_STRANGERS_PER_MINUTE_MAX);
+        assert!(backoff.peers.len() <= LAN_PEERS_MAX, "{}", backoff.peers.len());
+        // A known member is still dialled, and an unknown peer in the next minute.
+        assert!(backoff.on_announcement(at(10), id(70_000), &[address(2)], PeerStatus::Member).is_some());
+        assert!(backoff.on_announcement(at(61), id(70_001), &[address(2)], PeerStatus::Unknown).is_some());
     }
 }

@@ -11,6 +11,9 @@ use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
@@ -19,36 +22,87 @@ const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
 /// Required by RFC 6762, section 11: a receiver can see that the packet has passed no router.
 const HOPS: u32 = 255;
+/// Announcements of a new link without a query (RFC 6762, section 8.3).
+const UNSOLICITED_ANNOUNCEMENTS: u32 = 2;
+/// The range of the random delay before a response (RFC 6762, section 6).
+const RESPONSE_DELAY_MS: std::ops::Range<u64> = 20..120;
+/// Minimum interval between the announcements of one link (RFC 6762, section 6).
+const ANNOUNCE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// An mDNS socket for one of our IP addresses.
 #[derive(Debug)]
-pub(crate) struct Link {
-    pub(crate) ip: IpAddr,
+pub(super) struct Link {
+    ip: IpAddr,
     /// Our listening addresses with this IP address, which the link announces.
-    pub(crate) addresses: Vec<Address>,
-    pub(crate) socket: UdpSocket,
+    addresses: Vec<Address>,
+    socket: UdpSocket,
     group: SocketAddr,
-    /// When an answer is due, if one is.
-    pub(crate) answer_at: Option<Instant>,
-    pub(crate) answered: Option<Instant>,
+    next_announcement: Option<Instant>,
+    last_announcement: Option<Instant>,
     /// Unsolicited announcements that remain to be sent.
-    pub(crate) unasked: u32,
+    unsolicited: u32,
 }
 
 impl Link {
-    /// Joins the group on the interface that has `ip`.
-    pub(crate) fn open(ip: IpAddr, addresses: Vec<Address>) -> io::Result<Self> {
+    /// Joins the group on the interface that has `ip`, and schedules the first announcement.
+    pub(super) fn open(ip: IpAddr, addresses: Vec<Address>, now: Instant) -> io::Result<Self> {
         let (socket, group) = match ip {
             IpAddr::V4(ip) => open_v4(ip)?,
             IpAddr::V6(ip) => open_v6(ip)?,
         };
         socket.set_nonblocking(true)?;
-        let socket = UdpSocket::from_std(socket.into())?;
-        Ok(Link { ip, addresses, socket, group, answer_at: None, answered: None, unasked: 0 })
+        Ok(Link {
+            ip,
+            addresses,
+            socket: UdpSocket::from_std(socket.into())?,
+            group,
+            next_announcement: Some(now + response_delay()),
+            last_announcement: None,
+            unsolicited: UNSOLICITED_ANNOUNCEMENTS,
+        })
+    }
+
+    pub(super) fn ip(&self) -> IpAddr {
+        self.ip
+    }
+
+    pub(super) fn addresses(&self) -> &[Address] {
+        &self.addresses
+    }
+
+    pub(super) fn next_announcement(&self) -> Option<Instant> {
+        self.next_announcement
+    }
+
+    /// Schedules an announcement in response to a query, unless one is pending.
+    pub(super) fn schedule_response(&mut self, now: Instant) {
+        let earliest = self.last_announcement.map_or(now, |last| now.max(last + ANNOUNCE_INTERVAL_MIN));
+        self.next_announcement.get_or_insert(earliest + response_delay());
+    }
+
+    /// Returns whether an announcement is due, and if so counts it as sent.
+    pub(super) fn take_due_announcement(&mut self, now: Instant) -> bool {
+        if self.next_announcement.is_none_or(|due| now < due) {
+            return false;
+        }
+        self.last_announcement = Some(now);
+        self.unsolicited = self.unsolicited.saturating_sub(1);
+        self.next_announcement = (self.unsolicited > 0).then_some(now + ANNOUNCE_INTERVAL_MIN);
+        true
+    }
+
+    /// Receives a packet into `buffer`, and returns its length and its sender.
+    pub(super) fn poll_receive(
+        &self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        let mut buffer = ReadBuf::new(buffer);
+        self.socket.poll_recv_from(cx, &mut buffer).map_ok(|from| (buffer.filled().len(), from))
     }
 
     /// Sends without blocking. The packet is dropped if the socket's buffer is full.
-    pub(crate) fn send(&self, packet: &[u8]) -> io::Result<()> {
+    pub(super) fn send(&self, packet: &[u8]) -> io::Result<()> {
         match self.socket.try_send_to(packet, self.group) {
             Ok(_) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
@@ -58,12 +112,16 @@ impl Link {
 
     /// Whether a node at `from` may announce these addresses: over IPv4 a member sends from the address that it announces,
     /// so it cannot make us dial a third machine. Over IPv6 it sends from its link-local address.
-    pub(crate) fn believes(&self, from: SocketAddr, address: &Address) -> bool {
+    pub(super) fn may_announce(&self, from: SocketAddr, address: &Address) -> bool {
         match self.ip {
             IpAddr::V4(_) => address.socket.ip() == from.ip(),
             IpAddr::V6(_) => address.socket.is_ipv6(),
         }
     }
+}
+
+fn response_delay() -> Duration {
+    Duration::from_millis(rand::random_range(RESPONSE_DELAY_MS))
 }
 
 fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
@@ -107,8 +165,13 @@ fn share_port(socket: &Socket) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether one of our addresses is usable for discovery.
+pub(crate) fn has_links(addresses: &[Address]) -> bool {
+    !by_ip(addresses).is_empty()
+}
+
 /// Groups our addresses by IP address, without those that are useless to other machines.
-pub(crate) fn by_ip(addresses: &[Address]) -> BTreeMap<IpAddr, Vec<Address>> {
+pub(super) fn by_ip(addresses: &[Address]) -> BTreeMap<IpAddr, Vec<Address>> {
     let mut links: BTreeMap<IpAddr, Vec<Address>> = BTreeMap::new();
     for address in addresses.iter().filter(|a| a.is_usable() && !a.is_loopback()) {
         let ip = address.socket.ip();

@@ -59,7 +59,7 @@ pub(crate) fn question(service: &Service) -> Vec<u8> {
     bytes_of(&packet)
 }
 
-/// Encodes an announcement. `instance` is a random label of this process.
+/// Encodes an announcement. `instance` is a random label.
 pub(crate) fn announcement(service: &Service, instance: &str, announced: &Announcement) -> Vec<u8> {
     let owner = format!("{instance}.{}", service.name());
     let owner = Name::new_unchecked(&owner);

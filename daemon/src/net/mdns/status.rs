@@ -1,0 +1,63 @@
+//! The status of mDNS discovery, for `chinwag doctor`.
+
+use chinwag_base::{Moment, NodeId};
+use std::net::IpAddr;
+
+/// The links of a running discovery, and the peers that it found but can't connect to.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MdnsStatus {
+    links: Vec<LinkStatus>,
+    unreachable: Vec<(NodeId, Moment)>,
+}
+
+/// The counters of one link.
+#[derive(Debug, Clone)]
+pub(crate) struct LinkStatus {
+    pub(crate) ip: IpAddr,
+    /// Packets sent.
+    pub(crate) sent: u64,
+    /// Our own announcements that were looped back, which shows that multicast works on this machine.
+    pub(crate) own: u64,
+    /// Announcements of other members.
+    pub(crate) others: u64,
+    /// The socket's last error, while the link is unusable.
+    pub(crate) fault: Option<String>,
+}
+
+impl MdnsStatus {
+    #[cfg(test)]
+    pub(crate) fn new(links: Vec<LinkStatus>, unreachable: Vec<(NodeId, Moment)>) -> Self {
+        MdnsStatus { links, unreachable }
+    }
+
+    /// All links, usable or not. Empty while discovery isn't running.
+    pub(crate) fn links(&self) -> &[LinkStatus] {
+        &self.links
+    }
+
+    /// Peers that were dialled more than once without success, each with the time of its last announcement.
+    pub(crate) fn unreachable(&self) -> &[(NodeId, Moment)] {
+        &self.unreachable
+    }
+
+    pub(crate) fn retain_unreachable(&mut self, keep: impl FnMut(&(NodeId, Moment)) -> bool) {
+        self.unreachable.retain(keep);
+    }
+
+    pub(super) fn set_unreachable(&mut self, unreachable: Vec<(NodeId, Moment)>) {
+        self.unreachable = unreachable;
+    }
+
+    /// The counters of the link on `ip`, which are created if they are missing.
+    pub(super) fn link(&mut self, ip: IpAddr) -> &mut LinkStatus {
+        let index = self.links.iter().position(|link| link.ip == ip).unwrap_or_else(|| {
+            self.links.push(LinkStatus { ip, sent: 0, own: 0, others: 0, fault: None });
+            self.links.len() - 1
+        });
+        &mut self.links[index]
+    }
+
+    pub(super) fn retain_links(&mut self, keep: impl Fn(&IpAddr) -> bool) {
+        self.links.retain(|link| keep(&link.ip));
+    }
+}
