@@ -126,7 +126,8 @@ pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};
 pub use schema::{Schema, from_json, to_json, to_printable_json};
 pub use snapshot::SnapshotTaken;
 pub use status::{
-    Coming, Counts, Gossip, Health, InStep, OpenDoor, Phi, Problem, ReachKind, Reachability, Status, Version,
+    Coming, Counts, Gossip, Health, InStep, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, Status,
+    Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{Condition, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest};

@@ -80,7 +80,7 @@ pub struct Status {
     pub reach: Option<Reachability>,
     /// The open door, if it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub door: Option<OpenDoor>,
+    pub door: Option<KadGatewayStatus>,
     /// The socket of this API.
     pub socket: PathBuf,
     /// The data directory.
@@ -116,7 +116,7 @@ pub enum ReachKind {
 
 /// The open door, where programs that are not members use the DHT.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct OpenDoor {
+pub struct KadGatewayStatus {
     /// Its libp2p peer id. The door has a key of its own, which is not the node's.
     pub peer: String,
     /// Where it listens: whole multiaddrs, with the peer id at their end.

@@ -347,9 +347,9 @@ pub const SCAN_RECORDS_MAX: usize = 256;
 /// Records in one offer to another owner.
 pub const OFFER_RECORDS_MAX: usize = 1_024;
 /// Blobs that the Kademlia interface requests from the overlay at the same time.
-pub const SHELF_FETCHES_MAX: usize = 16;
+pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that it caches in memory for further requests: 8 MiB.
-pub const SHELF_FETCHED_BLOBS_MAX: usize = 32;
+pub const KAD_FETCHED_BLOBS_MAX: usize = 32;
 /// Records in flight to one owner during a hand-off, so that they don't fill its bulk lane.
 pub const HAND_OFF_RECORDS_MAX: usize = 4;
 
@@ -408,44 +408,44 @@ pub const LAN_LINKS_MAX: usize = 16;
 /// Discovered, unconnected peers, and the results of dialling them.
 pub const LAN_PEERS_MAX: usize = 256;
 /// Dials per minute to all newly discovered peers: enough for a room of new members, too few to harm other machines.
-pub const LAN_STRANGERS_PER_MINUTE_MAX: usize = 16;
+pub const LAN_UNKNOWN_DIALS_PER_MINUTE_MAX: usize = 16;
 
-// Kademlia, among members and at the open door.
+// Kademlia, among members and at the gateway.
 /// Concurrent Kademlia lookups of one node. Each has at most one request per connection, which takes a substream.
-pub const KAD_WALKS_MAX: usize = 4;
+pub const KAD_LOOKUPS_MAX: usize = 4;
 /// Size of one Kademlia message: a record of maximum size plus twenty peers with all their addresses.
 pub const KAD_MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
-/// Connections through the open door. With `DOOR_STREAMS_MAX` streams of 576 KiB (a window and a message) each, guests
+/// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 576 KiB (a window and a message) each, clients
 /// can occupy at most 288 MiB of a daemon's memory.
-pub const DOOR_CONNECTIONS_MAX: usize = 32;
-/// Connections at the open door that are still in their handshake: a quarter of the total, so that slow ones don't
+pub const GATEWAY_CONNECTIONS_MAX: usize = 32;
+/// Connections at the gateway that are still in their handshake: a quarter of the total, so that slow ones don't
 /// occupy all slots.
-pub const DOOR_PENDING_MAX: usize = 8;
-/// Connections per guest: one, and one that replaces it.
-pub const DOOR_CONNECTIONS_PER_PEER_MAX: usize = 2;
-/// Connections per IP address. A guest can create keys for free, but not addresses; the programs on a laptop share one.
-pub const DOOR_CONNECTIONS_PER_IP_MAX: usize = 8;
-/// Substreams per connection through the open door: identify and ping in both directions, and a dozen requests.
-pub const DOOR_STREAMS_MAX: usize = 16;
-/// How long an idle guest keeps its connection while others may be waiting.
-pub const DOOR_IDLE_MS_MAX: u64 = 60_000;
-/// Gets per guest and minute that the daemon forwards to the overlay: each costs a quorum of members.
-pub const DOOR_PEER_FETCHES_PER_MINUTE_MAX: u32 = 60;
-/// Gets of all guests per minute that are forwarded: enough for five busy guests.
-pub const DOOR_FETCHES_PER_MINUTE_MAX: u32 = 300;
-/// Guests whose requests are counted in one minute; further ones wait for the next.
-pub const DOOR_METERED_MAX: usize = 1_024;
+pub const GATEWAY_PENDING_MAX: usize = 8;
+/// Connections per client: one, and one that replaces it.
+pub const GATEWAY_CONNECTIONS_PER_PEER_MAX: usize = 2;
+/// Connections per IP address. A client can create keys for free, but not addresses; the programs on a laptop share one.
+pub const GATEWAY_CONNECTIONS_PER_IP_MAX: usize = 8;
+/// Substreams per connection at the gateway: identify and ping in both directions, and a dozen requests.
+pub const GATEWAY_STREAMS_MAX: usize = 16;
+/// How long an idle client keeps its connection while others may be waiting.
+pub const GATEWAY_IDLE_MS_MAX: u64 = 60_000;
+/// Gets per client and minute that the daemon forwards to the overlay: each costs a quorum of members.
+pub const GATEWAY_PEER_FETCHES_PER_MINUTE_MAX: u32 = 60;
+/// Gets of all clients per minute that are forwarded: enough for five busy clients.
+pub const GATEWAY_FETCHES_PER_MINUTE_MAX: u32 = 300;
+/// Clients whose requests are counted in one minute; further ones wait for the next.
+pub const GATEWAY_RATE_LIMITED_PEERS_MAX: usize = 1_024;
 
 // Limits for disk reads and uploads of the Kademlia interface.
 
 /// Blobs per second that the Kademlia interface reads from disk while its swarm waits: at 1 ms for a read and a hash of
 /// 256 KiB, a sixteenth of its time. Further blobs are read in the background and found by a repeated request.
-pub const SHELF_READS_PER_SECOND_MAX: u32 = 64;
-/// Gets of all guests per minute that the door looks up: a hundred per second.
-pub const DOOR_GETS_PER_MINUTE_MAX: u32 = 6_000;
-/// Gets per guest and minute: a fifth of the total.
-pub const DOOR_PEER_GETS_PER_MINUTE_MAX: u32 = DOOR_GETS_PER_MINUTE_MAX / 5;
-/// Bytes of blobs sent to all guests per minute: about 16 MiB per second, the maximum of a good home connection.
-pub const DOOR_SENT_BYTES_PER_MINUTE_MAX: u64 = 1024 * 1024 * 1024;
-/// Bytes of blobs sent to one guest per minute: a quarter of the total.
-pub const DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX: u64 = DOOR_SENT_BYTES_PER_MINUTE_MAX / 4;
+pub const KAD_READS_PER_SECOND_MAX: u32 = 64;
+/// Gets of all clients per minute that the gateway looks up: a hundred per second.
+pub const GATEWAY_GETS_PER_MINUTE_MAX: u32 = 6_000;
+/// Gets per client and minute: a fifth of the total.
+pub const GATEWAY_PEER_GETS_PER_MINUTE_MAX: u32 = GATEWAY_GETS_PER_MINUTE_MAX / 5;
+/// Bytes of blobs sent to all clients per minute: about 16 MiB per second, the maximum of a good home connection.
+pub const GATEWAY_SENT_BYTES_PER_MINUTE_MAX: u64 = 1024 * 1024 * 1024;
+/// Bytes of blobs sent to one client per minute: a quarter of the total.
+pub const GATEWAY_PEER_SENT_BYTES_PER_MINUTE_MAX: u64 = GATEWAY_SENT_BYTES_PER_MINUTE_MAX / 4;

@@ -5,7 +5,7 @@
 
 use crate::support::settings::{is_ci, skip};
 use crate::support::{Daemon, Ground, agree, eventually, so};
-use chinwag_api::OpenDoor;
+use chinwag_api::KadGatewayStatus;
 use std::path::Path;
 use tokio::process::Command;
 
@@ -21,7 +21,7 @@ async fn visit(language: &str, address: &str, blob: &str) {
     assert!(told.status.success() && out.contains(&format!("got another's: {blob}")), "{out}{err}");
 }
 
-async fn door(daemon: &Daemon) -> OpenDoor {
+async fn door(daemon: &Daemon) -> KadGatewayStatus {
     daemon.status().await.door.expect("it was told to open a door")
 }
 

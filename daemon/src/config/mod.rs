@@ -22,7 +22,7 @@ use std::str::FromStr;
 pub const PORT: u16 = 7171;
 
 /// The default port of an open door.
-pub const DOOR_PORT: u16 = 7172;
+pub const GATEWAY_PORT: u16 = 7172;
 
 /// The flags of `chinwagd` and of `chinwag up`.
 #[derive(Debug, Clone, Default, Args)]
@@ -203,7 +203,7 @@ pub struct Open(pub Listen);
 impl FromStr for Open {
     type Err = String;
     fn from_str(s: &str) -> Result<Self, String> {
-        at_an_ip(s, DOOR_PORT)
+        at_an_ip(s, GATEWAY_PORT)
             .map(Open)
             .ok_or_else(|| "expected IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7172".into())
     }

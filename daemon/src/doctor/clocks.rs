@@ -4,7 +4,7 @@
 //! majority does.
 
 use super::span;
-use crate::net::transport::Difference;
+use crate::net::transport::ClockOffset;
 use chinwag_api::{Finding, Verdict};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;
@@ -15,11 +15,11 @@ const OFF_MS_BAD: u64 = 5 * 60 * 1_000;
 const NAMED_MAX: usize = 4;
 
 /// Compares this clock with those of the members that have connected, given by name.
-pub(super) fn compare(readings: &[(String, Difference)]) -> Finding {
+pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     if readings.is_empty() {
         return Finding::unknown("clock", "not compared: no other member has connected yet");
     }
-    let mut off: Vec<&(String, Difference)> = readings.iter().filter(|(_, d)| is_off(d)).collect();
+    let mut off: Vec<&(String, ClockOffset)> = readings.iter().filter(|(_, d)| is_off(d)).collect();
     off.sort_by_key(|(_, d)| std::cmp::Reverse(certain(d)));
     let agreeing = readings.len() - off.len();
     let Some((first, worst)) = off.first() else {
@@ -31,7 +31,7 @@ pub(super) fn compare(readings: &[(String, Difference)]) -> Finding {
             format!("within {most} ms of {of}, measured when they connected, up to {} ago", span(oldest));
         return Finding::good("clock", message);
     };
-    let differences: Vec<Difference> = readings.iter().map(|(_, difference)| *difference).collect();
+    let differences: Vec<ClockOffset> = readings.iter().map(|(_, difference)| *difference).collect();
     let (message, machine) = if is_ours_off(&differences) {
         let by = span(Duration::from_millis(worst.ahead_ms.unsigned_abs()));
         let way = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
@@ -60,21 +60,21 @@ pub(super) fn compare(readings: &[(String, Difference)]) -> Finding {
 }
 
 /// Whether it is this machine's clock that is wrong: all others, and more than one, differ from it in the same direction.
-pub(crate) fn is_ours_off(differences: &[Difference]) -> bool {
+pub(crate) fn is_ours_off(differences: &[ClockOffset]) -> bool {
     let ahead = differences.iter().filter(|difference| difference.ahead_ms > 0).count();
     differences.len() > 1 && (ahead == 0 || ahead == differences.len()) && differences.iter().all(is_off)
 }
 
 /// The part of a difference that the measurement cannot explain, in milliseconds.
-fn certain(difference: &Difference) -> u64 {
+fn certain(difference: &ClockOffset) -> u64 {
     difference.ahead_ms.unsigned_abs().saturating_sub(difference.error_ms.unwrap_or(0))
 }
 
-fn is_off(difference: &Difference) -> bool {
+fn is_off(difference: &ClockOffset) -> bool {
     certain(difference) > CLOCK_AHEAD_MS_MAX
 }
 
-fn amount(difference: &Difference) -> String {
+fn amount(difference: &ClockOffset) -> String {
     let by = span(Duration::from_millis(difference.ahead_ms.unsigned_abs()));
     format!("{by} {} this one", if difference.ahead_ms > 0 { "ahead of" } else { "behind" })
 }
@@ -86,7 +86,7 @@ mod tests {
     fn judge(readings: &[(&str, i64, Option<u64>)]) -> (Verdict, String) {
         let age = Duration::from_secs(60);
         let reading = |&(name, ahead_ms, error_ms): &(&str, _, _)| {
-            (name.to_owned(), Difference { ahead_ms, error_ms, age })
+            (name.to_owned(), ClockOffset { ahead_ms, error_ms, age })
         };
         let finding = compare(&readings.iter().map(reading).collect::<Vec<_>>());
         assert_eq!(finding.verdict.needs_action(), !finding.tries.is_empty(), "{finding:?}");

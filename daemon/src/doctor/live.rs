@@ -61,7 +61,7 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
-    let exposure = engine.exposure();
+    let external_addresses = engine.external_addresses();
     let look = engine.query(|node, reporter, now| {
         let me = node.membership().me();
         let others = node.membership().members(now).filter(|member| member.id != me);
@@ -76,7 +76,7 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
         (
             others.collect::<Vec<_>>(),
             isolation_problem(node, reporter, now),
-            Report::new(exposure, node, reporter, now),
+            Report::new(external_addresses, node, reporter, now),
         )
     });
     let (others, silence, report) = look.await?;
@@ -113,7 +113,7 @@ pub(crate) async fn examine(shared: &engine::State) -> Result<Vec<Finding>, Fail
         !gauges.connections.contains_key(peer) && now.since(*heard) < HEARD_WITHIN
     });
     findings.extend(multicast(shared.config().mdns, &lan));
-    let clocks = engine.clocks().differences(clock::now(), clock::wall());
+    let clocks = engine.clocks().offsets(clock::now(), clock::wall());
     let named = clocks
         .into_iter()
         .map(|(id, difference)| (names.get(&id).cloned().unwrap_or_else(|| id.short()), difference));

@@ -8,8 +8,8 @@ use crate::engine::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::history::Recorder;
 use crate::events::{LogEvent, Reporter};
-use crate::net::nat::{Exposure, Mapper};
-use crate::net::transport::{DialFailure, DisconnectReason, Happening, Inbox, Network, Path, SendError};
+use crate::net::nat::{ExternalAddresses, Mapper};
+use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use crate::store::ages::AgesFile;
 use crate::store::dht::{RecordStorage, RecordsStored};
 use crate::store::members::MembersWriter;
@@ -115,7 +115,7 @@ pub(crate) struct Driver {
     pub(crate) ages: AgesFile,
     pub(crate) recorder: Recorder,
     pub(crate) gauges: Arc<Mutex<Gauges>>,
-    pub(crate) exposure: Arc<Mutex<Exposure>>,
+    pub(crate) external_addresses: Arc<Mutex<ExternalAddresses>>,
     pub(crate) progress: Progress,
     pub(crate) addresses: watch::Sender<Vec<Address>>,
     pub(crate) turn: Turn,
@@ -148,7 +148,7 @@ pub(crate) struct Turn {
 
 /// What woke the task; `None` if its source has ended.
 enum Woken {
-    Network(Option<Happening>),
+    Network(Option<NetEvent>),
     Stored(Option<Stored>),
     Records(Option<RecordsStored>),
     Members(Option<Result<u64, String>>),
@@ -328,7 +328,7 @@ impl Driver {
         for _ in 0..FRAMES_PER_TURN {
             let Some((_, inbox)) = &mut self.network else { return false };
             let Some(happening) = inbox.try_next() else { return false };
-            let is_data = matches!(happening, Happening::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
+            let is_data = matches!(happening, NetEvent::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
             self.happening(happening);
             if is_data && clock::now() >= until {
                 break;
@@ -367,10 +367,10 @@ impl Driver {
         }
     }
 
-    fn happening(&mut self, happening: Happening) {
+    fn happening(&mut self, happening: NetEvent) {
         let now = clock::now();
         match happening {
-            Happening::Frame { peer, lane, bytes } => {
+            NetEvent::Frame { peer, lane, bytes } => {
                 lock(&self.gauges).in_bytes += bytes.len() as u64;
                 let fruitless = self.node.gossip().fruitless();
                 self.handle(now, Input::Frame { from: peer, lane, bytes });
@@ -384,25 +384,25 @@ impl Driver {
                     }
                 }
             }
-            Happening::Connected { peer, path, grant } => {
+            NetEvent::Connected { peer, path, grant } => {
                 self.log_path("connection.opened", peer, path);
                 self.handle(now, Input::Connected { peer, grant });
                 self.take_path(now, peer, path);
             }
-            Happening::Rerouted { peer, path } => {
+            NetEvent::Rerouted { peer, path } => {
                 self.log_path("connection.replaced", peer, path);
                 self.take_path(now, peer, path);
             }
-            Happening::Seen { by, at } => {
-                lock(&self.exposure).sight(now, by, at);
+            NetEvent::AddressObserved { by, at } => {
+                lock(&self.external_addresses).observe(now, by, at);
                 self.announce(now);
             }
-            Happening::Moved => {
+            NetEvent::Moved => {
                 self.reporter.tell(clock::wall(), LogEvent::new(Level::Info, "network.changed"), None);
                 self.mapper.iter().for_each(Mapper::on_moved);
                 self.handle(now, Membership::Moved);
             }
-            Happening::Disconnected { peer, reason } => {
+            NetEvent::Disconnected { peer, reason } => {
                 let path = lock(&self.gauges).connections.remove(&peer);
                 let row = LogEvent::new(Level::Debug, "connection.closed")
                     .with("peer", self.reporter.name(&peer))
@@ -413,26 +413,26 @@ impl Driver {
                     if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
                 self.handle(now, Input::Disconnected { peer, reason });
             }
-            Happening::DialFailed { peer, why } => {
+            NetEvent::DialFailed { peer, why } => {
                 if let DialFailure::Evicted(eviction) = &why {
                     let notice = Notice::Eviction((**eviction).clone());
                     self.handle(now, Membership::Notices(vec![Arc::new(notice)]));
                 }
                 self.handle(now, Membership::DialFailed { peer, why: dial_failure(why) });
             }
-            Happening::ListenerFailed(why) => {
+            NetEvent::ListenerFailed(why) => {
                 self.reporter.tell(
                     clock::wall(),
                     LogEvent::new(Level::Warn, "listener.failed").with("why", why),
                     None,
                 );
             }
-            Happening::Listening(addresses) => {
+            NetEvent::Listening(addresses) => {
                 self.addresses.send_replace(addresses.clone());
-                lock(&self.exposure).listen(addresses);
+                lock(&self.external_addresses).set_listening(addresses);
                 self.announce(now);
             }
-            Happening::Refused { address, peer, why } => {
+            NetEvent::Refused { address, peer, why } => {
                 let mut row = LogEvent::new(Level::Warn, "grant.refused").with("why", why.to_string());
                 if let Some(peer) = peer {
                     row = row.with("peer", self.reporter.name(&peer));
@@ -459,11 +459,11 @@ impl Driver {
     fn take_path(&mut self, now: Moment, peer: NodeId, path: Path) {
         lock(&self.gauges).connections.insert(peer, path);
         if path.route == Route::Internet && !path.dialled {
-            lock(&self.exposure).reach();
+            lock(&self.external_addresses).note_inbound();
         }
         self.handle(now, Membership::Route { peer, route: path.route });
         if let Some(own) = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip())) {
-            lock(&self.exposure).note_used(own);
+            lock(&self.external_addresses).note_used(own);
             self.announce(now);
         }
     }
@@ -471,12 +471,13 @@ impl Driver {
     /// Brings the addresses in our record up to date.
     fn announce(&mut self, now: Moment) {
         let addresses = {
-            let (membership, exposure) = (self.node.membership(), &mut lock(&self.exposure));
-            exposure.update(now, |peer| membership.route(peer) == Some(Route::Internet));
+            let (membership, external_addresses) =
+                (self.node.membership(), &mut lock(&self.external_addresses));
+            external_addresses.update(now, |peer| membership.route(peer) == Some(Route::Internet));
             if let Some(mapper) = &mut self.mapper {
-                mapper.follow(now, membership, exposure);
+                mapper.update(now, membership, external_addresses);
             }
-            exposure.addresses()
+            external_addresses.addresses()
         };
         self.handle(now, Membership::Addresses(addresses));
     }

@@ -3,12 +3,12 @@
 //! A daemon that joins an overlay stops one engine and starts another on the same home, while its API stays.
 
 pub(crate) mod authorizer;
+pub(crate) mod blob_store;
 pub(crate) mod budgets;
 pub(crate) mod driver;
 pub(crate) mod gauges;
 pub(crate) mod health;
 mod registration;
-pub(crate) mod shelf;
 mod state;
 
 pub use driver::StopMode;
@@ -21,14 +21,14 @@ use health::{CHECK_DISK, Problem, ProblemKind, RESTART};
 
 use crate::config::{Config, Listen, PORT, ProfileName};
 use crate::engine::authorizer::Authorizer;
+use crate::engine::blob_store::OverlayBlobStore;
 use crate::engine::gauges::Gauges;
-use crate::engine::shelf::OverlayShelf;
 use crate::events::EventSink;
 use crate::events::history::{History, Recorder};
 use crate::events::{LogEvent, Reporter};
-use crate::net::kad::{self, Shelf};
-use crate::net::nat::{Exposure, Mapper};
-use crate::net::transport::{self as network, Clocks, Network, NetworkConfig, NetworkError};
+use crate::net::kad::{self, BlobStore};
+use crate::net::nat::{ExternalAddresses, Mapper};
+use crate::net::transport::{self as network, Network, NetworkConfig, NetworkError, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::dht::{self as records, RecordStorage};
@@ -73,12 +73,12 @@ pub(crate) struct Engine {
     /// This process life.
     generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
-    exposure: Arc<Mutex<Exposure>>,
+    external_addresses: Arc<Mutex<ExternalAddresses>>,
     /// How the driver's task gets on.
     driving: Progress,
     network: Option<Network>,
     /// What the other members' clocks said.
-    clocks: Clocks,
+    clocks: PeerClocks,
     storage: Storage,
     records: RecordStorage,
     commands: mpsc::Sender<Command>,
@@ -86,7 +86,7 @@ pub(crate) struct Engine {
     /// The threads that write and read the disk.
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The door for programs outside the overlay, if it is open.
-    open_door: Option<kad::Door>,
+    kad_gateway: Option<kad::KadGateway>,
 }
 
 /// Why a request had no answer.
@@ -157,8 +157,8 @@ impl Engine {
         // Without an overlay, a node is its own root and the only member.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
-        let blobs: Arc<dyn Shelf> = Arc::new(OverlayShelf::new(records.reader(), &commands));
-        let open_door = match &credentials {
+        let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
+        let kad_gateway = match &credentials {
             Some(_) => open(data_dir, config, blobs.clone(), log.clone()).await?,
             None => {
                 if !config.open.is_empty() {
@@ -190,9 +190,9 @@ impl Engine {
         reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
         let announced = config.announce.iter().flat_map(|at| transports(*at)).collect();
-        let exposure = Arc::new(Mutex::new(Exposure::new(announced)));
+        let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
-        let mapper = maps_ports.then(|| Mapper::start(exposure.clone(), log));
+        let mapper = maps_ports.then(|| Mapper::start(external_addresses.clone(), log));
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driving = Progress::default();
@@ -213,7 +213,7 @@ impl Engine {
             ages: ages_file,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
-            exposure: exposure.clone(),
+            external_addresses: external_addresses.clone(),
             progress: driving.clone(),
             addresses,
             turn: Turn::default(),
@@ -229,7 +229,7 @@ impl Engine {
             authorizer,
             generation,
             gauges,
-            exposure,
+            external_addresses,
             driving,
             network,
             clocks,
@@ -238,7 +238,7 @@ impl Engine {
             commands,
             stopped,
             threads: Mutex::new(record_threads.into_iter().collect()),
-            open_door,
+            kad_gateway,
         };
         if let Some((peer, addresses)) = seed {
             engine.seed(peer, addresses);
@@ -295,7 +295,7 @@ impl Engine {
     }
 
     /// The other members' wall clocks, as measured when they connected.
-    pub(crate) fn clocks(&self) -> &Clocks {
+    pub(crate) fn clocks(&self) -> &PeerClocks {
         &self.clocks
     }
 
@@ -308,8 +308,8 @@ impl Engine {
     }
 
     /// `None` without `--open`.
-    pub(crate) fn kad_gateway(&self) -> Option<&kad::Door> {
-        self.open_door.as_ref()
+    pub(crate) fn kad_gateway(&self) -> Option<&kad::KadGateway> {
+        self.kad_gateway.as_ref()
     }
 
     /// Passes a request to the node, and waits for its reply.
@@ -389,8 +389,8 @@ impl Engine {
     }
 
     /// A snapshot of this node's listening and public addresses.
-    pub(crate) fn exposure(&self) -> Exposure {
-        lock(&self.exposure).clone()
+    pub(crate) fn external_addresses(&self) -> ExternalAddresses {
+        lock(&self.external_addresses).clone()
     }
 
     /// Traffic and faults, as they are now.
@@ -448,7 +448,7 @@ impl Engine {
 
     /// Ends the node and returns when the store is closed.
     pub(crate) async fn stop(&self, ending: StopMode) -> StopReason {
-        if let Some(authorizer) = &self.open_door {
+        if let Some(authorizer) = &self.kad_gateway {
             authorizer.close().await;
         }
         let _ = self.commands.send(Command::Stop(ending)).await;
@@ -574,15 +574,15 @@ fn node(
 async fn open(
     data_dir: &DataDir,
     config: &Config,
-    blobs: Arc<dyn Shelf>,
+    blobs: Arc<dyn BlobStore>,
     events: EventSink,
-) -> Result<Option<kad::Door>, Failure> {
+) -> Result<Option<kad::KadGateway>, Failure> {
     if config.open.is_empty() {
         return Ok(None);
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
-    kad::Door::open(&keypair, &listen, blobs, events).await.map(Some)
+    kad::KadGateway::open(&keypair, &listen, blobs, events).await.map(Some)
 }
 
 async fn listen(
@@ -590,7 +590,7 @@ async fn listen(
     config: &Config,
     keypair: &Keypair,
     authorizer: &Authorizer,
-    blobs: Arc<dyn Shelf>,
+    blobs: Arc<dyn BlobStore>,
     verifier: &Verifier,
 ) -> Result<(Network, network::Inbox), Failure> {
     let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {

@@ -1,4 +1,4 @@
-//! Sockets: connections between members, Kademlia, NAT traversal and mDNS.
+//! The network layer: connections between members, Kademlia, NAT traversal and mDNS.
 
 pub(crate) mod kad;
 pub(crate) mod mdns;

@@ -41,8 +41,9 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     engine.check_responsive()?;
     let gauges = engine.gauges();
     let stats = NodeStats::query(&engine).await?;
-    let exposure = engine.exposure();
-    let nat = engine.query(|node, reporter, now| Report::new(exposure, node, reporter, now)).await?;
+    let external_addresses = engine.external_addresses();
+    let nat =
+        engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
     let mut problems = health(state).await.problems;
     problems.extend(stats.unresponsive);
     Ok(Status {

@@ -57,7 +57,7 @@ pub(super) async fn update_tag(state: Arc<State>) {
 /// Whether the clocks of all other members differ from ours. The daemon still works then, so this is no [`Problem`].
 fn is_clock_off(state: &State) -> bool {
     state.try_engine().is_some_and(|engine| {
-        let differences = engine.clocks().differences(clock::now(), clock::wall());
+        let differences = engine.clocks().offsets(clock::now(), clock::wall());
         clocks::is_ours_off(&differences.into_values().collect::<Vec<_>>())
     })
 }

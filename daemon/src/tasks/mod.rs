@@ -4,7 +4,7 @@ pub(crate) mod discovery;
 mod engine_exit;
 pub(crate) mod health;
 pub(crate) mod hook;
-pub(crate) mod meeting;
+pub(crate) mod rendezvous;
 mod runtime_dir;
 mod snapshots;
 pub(crate) mod unattended;
@@ -38,7 +38,7 @@ pub(crate) fn spawn_all(state: &Arc<State>) -> Vec<JoinHandle<()>> {
         tasks.push(tokio::spawn(unattended::follow_invite(state.clone(), join)));
     }
     if let Some(place) = config.meet.clone() {
-        tasks.push(tokio::spawn(meeting::run(state.clone(), place)));
+        tasks.push(tokio::spawn(rendezvous::run(state.clone(), place)));
     }
     tasks
 }

@@ -31,5 +31,5 @@ async fn laptops_that_have_both_moved_meet_through_the_bittorrent_dht() {
         figure("both have moved, through the meeting place", begun.elapsed(), 90);
     };
     under_load(&[&bob, &cyn], 1, meet).await;
-    assert!(!bob.told("meeting.found").is_empty() && !cyn.told("meeting.found").is_empty());
+    assert!(!bob.told("rendezvous.found").is_empty() && !cyn.told("rendezvous.found").is_empty());
 }

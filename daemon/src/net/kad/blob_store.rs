@@ -3,7 +3,7 @@
 use chinwag_dht::{BlobHash, Record, RecordKey};
 
 /// Read access to the stored blobs. It is called on a swarm's task, so it must return quickly.
-pub(crate) trait Shelf: Send + Sync + 'static {
+pub(crate) trait BlobStore: Send + Sync + 'static {
     /// The record under `key`, if this daemon has it and it hasn't expired.
     fn get(&self, key: &RecordKey) -> Option<Record>;
     /// Starts to fetch a blob from its owners, so that a later `get` finds it. The implementation bounds and

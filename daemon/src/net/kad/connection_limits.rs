@@ -6,7 +6,8 @@
 use super::refusals::Reason;
 use crate::net::transport::from_multiaddr;
 use chinwag_base::limits::{
-    DOOR_CONNECTIONS_MAX, DOOR_CONNECTIONS_PER_IP_MAX, DOOR_CONNECTIONS_PER_PEER_MAX, DOOR_PENDING_MAX,
+    GATEWAY_CONNECTIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_CONNECTIONS_PER_PEER_MAX,
+    GATEWAY_PENDING_MAX,
 };
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
@@ -36,11 +37,11 @@ impl ConnectionLimits {
     }
 
     fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), Reason> {
-        if self.0.len() >= DOOR_CONNECTIONS_MAX {
+        if self.0.len() >= GATEWAY_CONNECTIONS_MAX {
             Err(Reason::Connections)
-        } else if self.count(|(_, peer)| peer.is_none()) >= DOOR_PENDING_MAX {
+        } else if self.count(|(_, peer)| peer.is_none()) >= GATEWAY_PENDING_MAX {
             Err(Reason::Pending)
-        } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= DOOR_CONNECTIONS_PER_IP_MAX {
+        } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= GATEWAY_CONNECTIONS_PER_IP_MAX {
             Err(Reason::IpConnections)
         } else {
             self.0.insert(id, (ip, None));
@@ -50,7 +51,7 @@ impl ConnectionLimits {
 
     fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), Reason> {
         let (ip, _) = self.0.remove(&id).unwrap_or_default();
-        if self.count(|(_, known)| *known == Some(peer)) >= DOOR_CONNECTIONS_PER_PEER_MAX {
+        if self.count(|(_, known)| *known == Some(peer)) >= GATEWAY_CONNECTIONS_PER_PEER_MAX {
             return Err(Reason::PeerConnections);
         }
         self.0.insert(id, (ip, Some(peer)));
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn each_limit_refuses_until_a_connection_closes() {
         let mut limits = ConnectionLimits::default();
-        for n in 0..DOOR_PENDING_MAX {
+        for n in 0..GATEWAY_PENDING_MAX {
             assert_eq!(limits.add_pending(id(n), ip(n as u8)), Ok(()));
         }
         assert_eq!(limits.add_pending(id(99), ip(99)), Err(Reason::Pending));
@@ -148,16 +149,16 @@ mod tests {
         // The limit per peer, then per IP address, then in total.
         let mut establish =
             |n: usize, ip, peer| limits.add_pending(id(n), ip).and_then(|()| limits.establish(id(n), peer));
-        for n in 1..DOOR_CONNECTIONS_PER_PEER_MAX {
+        for n in 1..GATEWAY_CONNECTIONS_PER_PEER_MAX {
             assert_eq!(establish(200 + n, ip(1), one), Ok(()));
         }
         assert_eq!(establish(300, ip(2), one), Err(Reason::PeerConnections));
-        for n in 0..DOOR_CONNECTIONS_PER_IP_MAX {
+        for n in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
             assert_eq!(establish(400 + n, ip(3), PeerId::random()), Ok(()));
         }
         assert_eq!(establish(500, ip(3), PeerId::random()), Err(Reason::IpConnections));
-        let established = DOOR_CONNECTIONS_PER_PEER_MAX + DOOR_CONNECTIONS_PER_IP_MAX;
-        for n in established..DOOR_CONNECTIONS_MAX {
+        let established = GATEWAY_CONNECTIONS_PER_PEER_MAX + GATEWAY_CONNECTIONS_PER_IP_MAX;
+        for n in established..GATEWAY_CONNECTIONS_MAX {
             assert_eq!(establish(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
         }
         assert_eq!(establish(700, ip(200), PeerId::random()), Err(Reason::Connections));

@@ -3,7 +3,7 @@
 //! It has its own key, so that its peer id can't be mistaken for a member's. It serves only identify, ping and
 //! Kademlia, and never dials. Its routing table stays empty, so it reveals no members as closer peers.
 
-use super::Shelf;
+use super::BlobStore;
 use super::connection_limits::ConnectionLimits;
 use super::no_dial::NoDialKad;
 use super::refusals::{Reason, Refusals};
@@ -11,8 +11,8 @@ use super::store::ReadOnlyStore;
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, Kind, OpenDoor};
-use chinwag_base::limits::{DOOR_IDLE_MS_MAX, DOOR_STREAMS_MAX};
+use chinwag_api::{Failure, KadGatewayStatus, Kind};
+use chinwag_base::limits::{GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
 use chinwag_base::{Address, Keypair};
 use chinwag_os::lock;
 use futures::StreamExt;
@@ -27,8 +27,8 @@ use tokio::task::JoinHandle;
 /// Timeout for the encryption handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
 
-/// A running gateway. It stops on [`Door::close`] or when dropped.
-pub(crate) struct Door {
+/// A running gateway. It stops on [`KadGateway::close`] or when dropped.
+pub(crate) struct KadGateway {
     me: PeerId,
     refusals: Refusals,
     shared: Arc<Shared>,
@@ -36,7 +36,7 @@ pub(crate) struct Door {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// State that the task updates and [`Door::status`] reads.
+/// State that the task updates and [`KadGateway::status`] reads.
 struct Shared {
     listening: Mutex<Listening>,
     established: AtomicUsize,
@@ -57,7 +57,7 @@ struct Task {
     shared: Arc<Shared>,
 }
 
-impl Door {
+impl KadGateway {
     /// Binds all listeners. Clients can connect when it returns. `keypair` is the gateway's own, not the node's.
     ///
     /// # Errors
@@ -65,7 +65,7 @@ impl Door {
     pub(crate) async fn open(
         keypair: &Keypair,
         listen: &[Address],
-        blobs: Arc<dyn Shelf>,
+        blobs: Arc<dyn BlobStore>,
         events: EventSink,
     ) -> Result<Self, Failure> {
         let refusals = Refusals::new(events.clone());
@@ -81,21 +81,21 @@ impl Door {
         let (stop, stopped) = watch::channel(false);
         let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
         let task = Mutex::new(Some(tokio::spawn(task.run(stopped))));
-        let door = Door { me, refusals, shared, stop, task };
-        let addresses = door.status().addresses.join(" ");
+        let gateway = KadGateway { me, refusals, shared, stop, task };
+        let addresses = gateway.status().addresses.join(" ");
         events.emit(
             LogEvent::new(Level::Info, "door.opened")
                 .with("peer", me.to_base58())
                 .with("addresses", addresses),
         );
-        Ok(door)
+        Ok(gateway)
     }
 
     /// The gateway's part of `GET /v1/status`.
-    pub(crate) fn status(&self) -> OpenDoor {
+    pub(crate) fn status(&self) -> KadGatewayStatus {
         let listening = lock(&self.shared.listening);
         let usable = listening.addresses().filter(|address| address.is_usable());
-        OpenDoor {
+        KadGatewayStatus {
             peer: self.me.to_base58(),
             addresses: usable.map(|address| format!("{address}/p2p/{}", self.me)).collect(),
             connections: self.shared.established.load(Ordering::Relaxed) as u64,
@@ -116,7 +116,7 @@ impl Door {
 fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, String> {
     let key = libp2p_keypair(keypair).map_err(|e| e.to_string())?;
     let me = key.public().to_peer_id();
-    let transport = transport_with_stream_limit(keypair, DOOR_STREAMS_MAX).map_err(|e| e.to_string())?;
+    let transport = transport_with_stream_limit(keypair, GATEWAY_STREAMS_MAX).map_err(|e| e.to_string())?;
     // Without a timeout, a silent client would keep its connection slot.
     let transport = libp2p::core::transport::timeout::TransportTimeout::new(
         transport,
@@ -132,8 +132,8 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
         kad: NoDialKad::new(me, store),
     };
     let config = swarm::Config::with_tokio_executor()
-        .with_idle_connection_timeout(Duration::from_millis(DOOR_IDLE_MS_MAX))
-        .with_max_negotiating_inbound_streams(DOOR_STREAMS_MAX);
+        .with_idle_connection_timeout(Duration::from_millis(GATEWAY_IDLE_MS_MAX))
+        .with_max_negotiating_inbound_streams(GATEWAY_STREAMS_MAX);
     Ok(Swarm::new(transport.boxed(), behaviour, me, config))
 }
 

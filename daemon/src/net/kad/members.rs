@@ -1,11 +1,11 @@
 //! Kademlia among members: the routing table, and lookups of blobs.
 
-use super::Shelf;
+use super::BlobStore;
 use super::no_dial::NoDialKad;
 use super::store::ReadOnlyStore;
 use crate::net::transport::to_peer;
 use chinwag_base::NodeId;
-use chinwag_base::limits::KAD_WALKS_MAX;
+use chinwag_base::limits::KAD_LOOKUPS_MAX;
 use chinwag_dht::{BlobHash, RecordKey as DhtKey};
 use libp2p::kad::{Event, GetRecordOk, QueryId, QueryResult, RecordKey};
 use libp2p::{Multiaddr, PeerId};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Kademlia for the members' swarm. Its routing table is empty until [`NoDialKad::add_member`].
-pub(crate) fn members(me: PeerId, blobs: Arc<dyn Shelf>) -> NoDialKad {
+pub(crate) fn members(me: PeerId, blobs: Arc<dyn BlobStore>) -> NoDialKad {
     NoDialKad::new(me, ReadOnlyStore::for_members(blobs))
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Lookups(HashMap<QueryId, (BlobHash, LookupReply)>);
 impl Lookups {
     /// Looks for a blob locally, then at the nearest members. At the limit of lookups it drops the reply channel.
     pub(crate) fn start(&mut self, kad: &mut NoDialKad, hash: BlobHash, found: LookupReply) {
-        if self.0.len() < KAD_WALKS_MAX {
+        if self.0.len() < KAD_LOOKUPS_MAX {
             let key = RecordKey::from(DhtKey::Blob(hash).to_bytes());
             self.0.insert(kad.kad.get_record(key), (hash, found));
         }

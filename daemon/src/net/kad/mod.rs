@@ -28,8 +28,8 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use blob_store::Shelf;
-pub(crate) use gateway::Door;
+pub(crate) use blob_store::BlobStore;
+pub(crate) use gateway::KadGateway;
 pub(crate) use members::{Lookups, members};
 pub(crate) use no_dial::NoDialKad;
 

@@ -4,9 +4,9 @@
 //! ever new keys can use. Across the boundary of two windows a client can reach twice its rate.
 
 use chinwag_base::limits::{
-    DOOR_FETCHES_PER_MINUTE_MAX, DOOR_GETS_PER_MINUTE_MAX, DOOR_METERED_MAX,
-    DOOR_PEER_FETCHES_PER_MINUTE_MAX, DOOR_PEER_GETS_PER_MINUTE_MAX, DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX,
-    DOOR_SENT_BYTES_PER_MINUTE_MAX,
+    GATEWAY_FETCHES_PER_MINUTE_MAX, GATEWAY_GETS_PER_MINUTE_MAX, GATEWAY_PEER_FETCHES_PER_MINUTE_MAX,
+    GATEWAY_PEER_GETS_PER_MINUTE_MAX, GATEWAY_PEER_SENT_BYTES_PER_MINUTE_MAX, GATEWAY_RATE_LIMITED_PEERS_MAX,
+    GATEWAY_SENT_BYTES_PER_MINUTE_MAX,
 };
 use libp2p::PeerId;
 use std::collections::BTreeMap;
@@ -35,17 +35,17 @@ impl RateLimiter {
 
     /// Counts a fetch from the overlay for `peer`. Returns false at a limit.
     pub(super) fn allow_fetch(&mut self, peer: PeerId, now: Instant) -> bool {
-        let (peer_max, all_max) = (DOOR_PEER_FETCHES_PER_MINUTE_MAX, DOOR_FETCHES_PER_MINUTE_MAX);
+        let (peer_max, all_max) = (GATEWAY_PEER_FETCHES_PER_MINUTE_MAX, GATEWAY_FETCHES_PER_MINUTE_MAX);
         self.allow(peer, now, |used| &mut used.fetches, peer_max, all_max)
     }
 
     /// Counts a get by `peer`. Returns false at a limit. The response's size isn't known yet, so the last one may
     /// exceed the limit on bytes.
     pub(super) fn allow_get(&mut self, peer: PeerId, now: Instant) -> bool {
-        let (peer_max, all_max) = (DOOR_PEER_GETS_PER_MINUTE_MAX, DOOR_GETS_PER_MINUTE_MAX);
+        let (peer_max, all_max) = (GATEWAY_PEER_GETS_PER_MINUTE_MAX, GATEWAY_GETS_PER_MINUTE_MAX);
         let sent_bytes = self.peers.get(&peer).map_or(0, |used| used.sent_bytes);
-        let is_full = sent_bytes >= DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX
-            || self.all.sent_bytes >= DOOR_SENT_BYTES_PER_MINUTE_MAX;
+        let is_full = sent_bytes >= GATEWAY_PEER_SENT_BYTES_PER_MINUTE_MAX
+            || self.all.sent_bytes >= GATEWAY_SENT_BYTES_PER_MINUTE_MAX;
         let has_window_ended = now.duration_since(self.since) >= WINDOW;
         (has_window_ended || !is_full) && self.allow(peer, now, |used| &mut used.gets, peer_max, all_max)
     }
@@ -69,7 +69,7 @@ impl RateLimiter {
         if now.duration_since(self.since) >= WINDOW {
             *self = RateLimiter::new(now);
         }
-        if self.peers.len() >= DOOR_METERED_MAX && !self.peers.contains_key(&peer) {
+        if self.peers.len() >= GATEWAY_RATE_LIMITED_PEERS_MAX && !self.peers.contains_key(&peer) {
             return false;
         }
         let (used, all) = (counter(self.peers.entry(peer).or_default()), counter(&mut self.all));
@@ -96,10 +96,10 @@ mod tests {
                 as u32
         };
         let taken: Vec<u32> = (0..6).map(|_| fetches_of(&mut limiter, start)).collect();
-        assert_eq!(taken[..5], [DOOR_PEER_FETCHES_PER_MINUTE_MAX; 5]);
-        assert_eq!(taken.iter().sum::<u32>(), DOOR_FETCHES_PER_MINUTE_MAX);
+        assert_eq!(taken[..5], [GATEWAY_PEER_FETCHES_PER_MINUTE_MAX; 5]);
+        assert_eq!(taken.iter().sum::<u32>(), GATEWAY_FETCHES_PER_MINUTE_MAX);
         assert!(limiter.allow_get(PeerId::random(), start), "gets have their own limit");
-        assert_eq!(fetches_of(&mut limiter, start + WINDOW), DOOR_PEER_FETCHES_PER_MINUTE_MAX);
+        assert_eq!(fetches_of(&mut limiter, start + WINDOW), GATEWAY_PEER_FETCHES_PER_MINUTE_MAX);
     }
 
     #[test]
@@ -111,14 +111,14 @@ mod tests {
             std::iter::repeat_with(|| limiter.allow_get(peer, now)).take_while(|allowed| *allowed).count()
                 as u32
         };
-        assert_eq!(gets_of(&mut limiter, ada, start), DOOR_PEER_GETS_PER_MINUTE_MAX);
+        assert_eq!(gets_of(&mut limiter, ada, start), GATEWAY_PEER_GETS_PER_MINUTE_MAX);
         assert!(limiter.allow_fetch(ada, start), "fetches have their own limit");
         assert!(limiter.allow_get(bob, start));
-        limiter.count_sent(bob, DOOR_PEER_SENT_BYTES_PER_MINUTE_MAX as usize);
+        limiter.count_sent(bob, GATEWAY_PEER_SENT_BYTES_PER_MINUTE_MAX as usize);
         assert!(!limiter.allow_get(bob, start), "bob is at his limit");
         let cyd = PeerId::random();
         assert!(limiter.allow_get(cyd, start), "other clients are not");
-        limiter.count_sent(cyd, DOOR_SENT_BYTES_PER_MINUTE_MAX as usize);
+        limiter.count_sent(cyd, GATEWAY_SENT_BYTES_PER_MINUTE_MAX as usize);
         assert!(!limiter.allow_get(PeerId::random(), start), "the total is at its limit");
         assert!(limiter.allow_get(bob, start + WINDOW), "the next window resets the limits");
     }
@@ -127,9 +127,9 @@ mod tests {
     fn the_number_of_tracked_clients_is_bounded() {
         let now = Instant::now();
         let mut limiter = RateLimiter::new(now);
-        (0..2 * DOOR_METERED_MAX).for_each(|_| {
+        (0..2 * GATEWAY_RATE_LIMITED_PEERS_MAX).for_each(|_| {
             limiter.allow_get(PeerId::random(), now);
         });
-        assert_eq!(limiter.peers.len(), DOOR_METERED_MAX);
+        assert_eq!(limiter.peers.len(), GATEWAY_RATE_LIMITED_PEERS_MAX);
     }
 }

@@ -1,6 +1,6 @@
 //! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs, and refuses puts and provider records.
 
-use super::blob_store::Shelf;
+use super::blob_store::BlobStore;
 use super::rate_limit::RateLimiter;
 use super::refusals::{Reason, Refusals};
 use chinwag_dht::{BlobHash, Content, RecordKey as DhtKey};
@@ -13,9 +13,9 @@ use std::iter::Empty;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-/// Serves the blobs of a [`Shelf`] to the peers of one swarm.
+/// Serves the blobs of a [`BlobStore`] to the peers of one swarm.
 pub(crate) struct ReadOnlyStore {
-    blobs: Arc<dyn Shelf>,
+    blobs: Arc<dyn BlobStore>,
     /// `None` in the members' swarm, which has no rate limits.
     external: Option<ExternalClients>,
     /// The sender of the request that is being handled.
@@ -30,11 +30,11 @@ struct ExternalClients {
 }
 
 impl ReadOnlyStore {
-    pub(super) fn for_members(blobs: Arc<dyn Shelf>) -> Self {
+    pub(super) fn for_members(blobs: Arc<dyn BlobStore>) -> Self {
         ReadOnlyStore { blobs, external: None, requester: None }
     }
 
-    pub(super) fn for_external_clients(blobs: Arc<dyn Shelf>, refusals: Refusals) -> Self {
+    pub(super) fn for_external_clients(blobs: Arc<dyn BlobStore>, refusals: Refusals) -> Self {
         let limiter = Mutex::new(RateLimiter::new(Instant::now()));
         ReadOnlyStore { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
     }

@@ -1,12 +1,12 @@
 //! Tests of the gateway, with rust-libp2p as the external client.
 
 use super::PROTOCOL;
-use super::blob_store::Shelf;
-use super::gateway::Door;
+use super::blob_store::BlobStore;
+use super::gateway::KadGateway;
 use crate::events::EventSink;
 use chinwag_api::event::Level;
 use chinwag_base::Keypair;
-use chinwag_base::limits::{DOOR_CONNECTIONS_PER_IP_MAX, RECORD_BYTES_MAX};
+use chinwag_base::limits::{GATEWAY_CONNECTIONS_PER_IP_MAX, RECORD_BYTES_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
 use chinwag_os::clock;
 use futures::StreamExt;
@@ -32,10 +32,10 @@ pub(crate) struct MemoryBlobStore {
 }
 
 impl MemoryBlobStore {
-    pub(crate) fn with_blobs(blobs: &[&[u8]]) -> Arc<Self> {
-        let shelf = Arc::new(MemoryBlobStore::default());
-        blobs.iter().for_each(|bytes| shelf.insert(bytes));
-        shelf
+    pub(crate) fn with_blobs(contents: &[&[u8]]) -> Arc<Self> {
+        let blobs = Arc::new(MemoryBlobStore::default());
+        contents.iter().for_each(|bytes| blobs.insert(bytes));
+        blobs
     }
 
     fn insert(&self, bytes: &[u8]) {
@@ -44,7 +44,7 @@ impl MemoryBlobStore {
     }
 }
 
-impl Shelf for MemoryBlobStore {
+impl BlobStore for MemoryBlobStore {
     fn get(&self, key: &RecordKey) -> Option<DhtRecord> {
         self.records.lock().unwrap().get(key).cloned()
     }
@@ -58,12 +58,12 @@ fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
 }
 
-async fn open(shelf: Arc<MemoryBlobStore>) -> (Door, EventSink) {
+async fn open(blobs: Arc<MemoryBlobStore>) -> (KadGateway, EventSink) {
     let events = EventSink::in_memory();
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
-    let door = Door::open(&key(1), &listen, shelf, events.clone()).await;
-    (door.unwrap_or_else(|failure| panic!("{failure}")), events)
+    let gateway = KadGateway::open(&key(1), &listen, blobs, events.clone()).await;
+    (gateway.unwrap_or_else(|failure| panic!("{failure}")), events)
 }
 
 /// An external client: libp2p over TCP, with Kademlia in client mode.
@@ -72,9 +72,9 @@ struct Client {
 }
 
 impl Client {
-    async fn at(door: &Door) -> Self {
+    async fn at(gateway: &KadGateway) -> Self {
         let mut program = Client::new();
-        program.dial(door).await.unwrap();
+        program.dial(gateway).await.unwrap();
         program
     }
 
@@ -97,10 +97,10 @@ impl Client {
     }
 
     /// Connects to the gateway.
-    async fn dial(&mut self, door: &Door) -> Result<(), String> {
-        let tcp = door.status().addresses.into_iter().find(|address| address.contains("/tcp/")).unwrap();
+    async fn dial(&mut self, gateway: &KadGateway) -> Result<(), String> {
+        let tcp = gateway.status().addresses.into_iter().find(|address| address.contains("/tcp/")).unwrap();
         let address: Multiaddr = tcp.parse().unwrap();
-        let peer: PeerId = door.status().peer.parse().unwrap();
+        let peer: PeerId = gateway.status().peer.parse().unwrap();
         self.swarm.behaviour_mut().add_address(&peer, address.clone());
         self.swarm.dial(address).map_err(|e| e.to_string())?;
         self.until(|event| match event {
@@ -136,8 +136,8 @@ impl Client {
 
     /// Returns whether the put was acknowledged.
     async fn put(&mut self, record: Record) -> bool {
-        let door = *self.swarm.connected_peers().next().unwrap();
-        let id = self.swarm.behaviour_mut().put_record_to(record, [door].into_iter(), Quorum::One);
+        let gateway = *self.swarm.connected_peers().next().unwrap();
+        let id = self.swarm.behaviour_mut().put_record_to(record, [gateway].into_iter(), Quorum::One);
         self.answer(|of, result, _| match result {
             QueryResult::PutRecord(result) if of == id => Some(result.is_ok()),
             _ => None,
@@ -165,53 +165,53 @@ fn name(value: &[u8]) -> Vec<u8> {
 async fn a_client_gets_blobs_of_every_size() {
     let largest = vec![7; RECORD_BYTES_MAX];
     let blobs = [&b"hello"[..], b"", &largest];
-    let (door, _) = open(MemoryBlobStore::with_blobs(&blobs)).await;
-    let mut ada = Client::at(&door).await;
+    let (gateway, _) = open(MemoryBlobStore::with_blobs(&blobs)).await;
+    let mut ada = Client::at(&gateway).await;
     for value in blobs {
         assert_eq!(ada.get(&name(value)).await.as_deref(), Some(value));
     }
-    let status = door.status();
+    let status = gateway.status();
     assert_eq!((status.connections, status.refused.len()), (1, 0));
-    door.close().await;
+    gateway.close().await;
 }
 
 #[tokio::test]
 async fn a_put_is_refused_and_the_connection_stays_usable() {
-    let (door, events) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
-    let mut ada = Client::at(&door).await;
+    let (gateway, events) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
+    let mut ada = Client::at(&gateway).await;
     for (key, value) in [(name(b"new"), &b"new"[..]), (name(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
     {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
     }
-    assert_eq!(door.status().refused, [("read_only".to_owned(), 3)].into());
+    assert_eq!(gateway.status().refused, [("read_only".to_owned(), 3)].into());
     assert!(format!("{:?}", events.kept(Level::Warn)).contains("read-only"));
     // libp2p-kad acknowledges its own records without asking the store.
-    let publisher = door.status().peer.parse().ok();
+    let publisher = gateway.status().peer.parse().ok();
     assert!(!ada.put(Record { publisher, ..Record::new(name(b"new"), b"new".to_vec()) }).await);
 
     assert_eq!(ada.get(&name(b"new")).await, None);
     assert_eq!(ada.get(&name(b"stored")).await.as_deref(), Some(&b"stored"[..]));
-    door.close().await;
+    gateway.close().await;
 }
 
 #[tokio::test]
 async fn a_miss_fetches_a_blob_but_never_a_cell() {
-    let shelf = Arc::new(MemoryBlobStore::default());
-    let (door, _) = open(shelf.clone()).await;
-    let mut ada = Client::at(&door).await;
+    let blobs = Arc::new(MemoryBlobStore::default());
+    let (gateway, _) = open(blobs.clone()).await;
+    let mut ada = Client::at(&gateway).await;
     assert_eq!(ada.get(&name(b"elsewhere")).await, None);
     assert_eq!(ada.get(b"/chinwag/cell/greeting").await, None);
-    assert_eq!(*shelf.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
+    assert_eq!(*blobs.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
     // The fetch completes, and the second get finds the blob.
-    shelf.insert(b"elsewhere");
+    blobs.insert(b"elsewhere");
     assert_eq!(ada.get(&name(b"elsewhere")).await.as_deref(), Some(&b"elsewhere"[..]));
-    door.close().await;
+    gateway.close().await;
 }
 
 #[tokio::test]
 async fn a_provider_record_is_refused() {
-    let (door, _) = open(Arc::default()).await;
-    let mut ada = Client::at(&door).await;
+    let (gateway, _) = open(Arc::default()).await;
+    let mut ada = Client::at(&gateway).await;
     let reachable: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     ada.swarm.add_external_address(reachable);
     ada.swarm.behaviour_mut().start_providing(name(b"large").into()).unwrap();
@@ -222,26 +222,26 @@ async fn a_provider_record_is_refused() {
     .await;
     // `ADD_PROVIDER` has no response. The client's swarm is polled until the refusal is counted.
     let refused = async {
-        while door.status().refused.is_empty() {
+        while gateway.status().refused.is_empty() {
             let _elapsed = timeout(Duration::from_millis(5), ada.swarm.select_next_some()).await;
         }
     };
     timeout(TIMEOUT, refused).await.expect("the provider record arrives");
-    assert_eq!(door.status().refused, [("read_only".to_owned(), 1)].into());
-    door.close().await;
+    assert_eq!(gateway.status().refused, [("read_only".to_owned(), 1)].into());
+    gateway.close().await;
 }
 
 #[tokio::test]
 async fn connections_beyond_the_limit_per_ip_are_refused() {
-    let (door, _) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
+    let (gateway, _) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
     let mut established = Vec::new();
-    for _ in 0..DOOR_CONNECTIONS_PER_IP_MAX {
-        established.push(Client::at(&door).await);
+    for _ in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
+        established.push(Client::at(&gateway).await);
     }
-    assert!(Client::new().dial(&door).await.is_err());
-    let status = door.status();
+    assert!(Client::new().dial(&gateway).await.is_err());
+    let status = gateway.status();
     assert_eq!(status.refused, [("ip_connections".to_owned(), 1)].into());
-    assert_eq!(status.connections, DOOR_CONNECTIONS_PER_IP_MAX as u64);
+    assert_eq!(status.connections, GATEWAY_CONNECTIONS_PER_IP_MAX as u64);
     assert!(established[0].get(&name(b"stored")).await.is_some(), "connected clients are still served");
-    door.close().await;
+    gateway.close().await;
 }

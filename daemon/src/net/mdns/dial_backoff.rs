@@ -5,7 +5,7 @@
 //! or a member whose grant has expired) is dialled ever more rarely. Dials to unknown peers per minute and the number
 //! of tracked peers are bounded.
 
-use chinwag_base::limits::{ADDRESSES_MAX, LAN_PEERS_MAX, LAN_STRANGERS_PER_MINUTE_MAX};
+use chinwag_base::limits::{ADDRESSES_MAX, LAN_PEERS_MAX, LAN_UNKNOWN_DIALS_PER_MINUTE_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl DialBackoff {
             if now.since(self.window_start) >= MINUTE {
                 (self.window_start, self.unknown_dials) = (now, 0);
             }
-            if self.unknown_dials >= LAN_STRANGERS_PER_MINUTE_MAX {
+            if self.unknown_dials >= LAN_UNKNOWN_DIALS_PER_MINUTE_MAX {
                 return None;
             }
             self.unknown_dials += 1;
@@ -178,7 +178,7 @@ mod tests {
                 .on_announcement(at(u64::from(*n) / 1_000), id(*n), &[address(1)], PeerStatus::Unknown)
                 .is_some()
         });
-        assert_eq!(dialled.count(), LAN_STRANGERS_PER_MINUTE_MAX);
+        assert_eq!(dialled.count(), LAN_UNKNOWN_DIALS_PER_MINUTE_MAX);
         assert!(backoff.peers.len() <= LAN_PEERS_MAX, "{}", backoff.peers.len());
         // A known member is still dialled, and an unknown peer in the next minute.
         assert!(backoff.on_announcement(at(10), id(70_000), &[address(2)], PeerStatus::Member).is_some());

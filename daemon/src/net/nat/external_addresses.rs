@@ -33,7 +33,7 @@ pub(crate) enum Mapping {
 
 /// The listening, announced, mapped and observed addresses of this node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Exposure {
+pub(crate) struct ExternalAddresses {
     listening: Vec<Address>,
     /// The listening IP addresses at which a peer has been connected.
     used: BTreeSet<IpAddr>,
@@ -48,13 +48,13 @@ pub(crate) struct Exposure {
     was_reached: bool,
 }
 
-impl Exposure {
+impl ExternalAddresses {
     pub(crate) fn new(announced: Vec<Address>) -> Self {
-        Exposure { announced, ..Exposure::default() }
+        ExternalAddresses { announced, ..ExternalAddresses::default() }
     }
 
     /// Sets the listening addresses. Losing one expires the observations of its IP family.
-    pub(crate) fn listen(&mut self, listening: Vec<Address>) {
+    pub(crate) fn set_listening(&mut self, listening: Vec<Address>) {
         let lost =
             self.listening.iter().filter(|old| old.network() < Network::Bridge && !listening.contains(old));
         for lost in lost {
@@ -77,14 +77,14 @@ impl Exposure {
         }
     }
 
-    pub(crate) fn sight(&mut self, now: Moment, by: NodeId, at: Address) {
+    pub(crate) fn observe(&mut self, now: Moment, by: NodeId, at: Address) {
         if at.is_public() && at.is_usable() {
             self.observations.insert(by, (at, now + OBSERVATION_TTL));
         }
     }
 
     /// Notes that a peer has connected from the internet.
-    pub(crate) fn reach(&mut self) {
+    pub(crate) fn note_inbound(&mut self) {
         self.was_reached |= self.open_address().is_some();
     }
 
@@ -226,27 +226,27 @@ mod tests {
         Moment::from_millis(seconds * 1_000)
     }
 
-    fn observed_at(observations: &[Address]) -> Exposure {
-        let mut exposure = Exposure::default();
-        exposure.listen(vec![quic(LAN)]);
+    fn observed_at(observations: &[Address]) -> ExternalAddresses {
+        let mut external = ExternalAddresses::default();
+        external.set_listening(vec![quic(LAN)]);
         for (n, address) in observations.iter().enumerate() {
-            exposure.sight(at(0), NodeId::from_bytes([n as u8; 32]), *address);
+            external.observe(at(0), NodeId::from_bytes([n as u8; 32]), *address);
         }
-        exposure.update(at(0), |_| true);
-        exposure
+        external.update(at(0), |_| true);
+        external
     }
 
     #[test]
     fn an_address_that_a_peer_has_used_stays_in_a_full_record() {
         let listening: Vec<Address> =
             (1..=30).map(|n| format!("/ip4/10.{n}.0.1/tcp/7").parse().unwrap()).collect();
-        let (mut exposure, last) = (Exposure::default(), listening[29]);
-        exposure.listen(listening.clone());
-        assert!(!exposure.addresses().contains(&last));
-        exposure.note_used(last.socket.ip());
-        assert!(exposure.addresses().contains(&last));
-        exposure.listen(listening[..29].to_vec());
-        assert!(exposure.used.is_empty(), "it is forgotten with its interface");
+        let (mut external, last) = (ExternalAddresses::default(), listening[29]);
+        external.set_listening(listening.clone());
+        assert!(!external.addresses().contains(&last));
+        external.note_used(last.socket.ip());
+        assert!(external.addresses().contains(&last));
+        external.set_listening(listening[..29].to_vec());
+        assert!(external.used.is_empty(), "it is forgotten with its interface");
     }
 
     #[test]
@@ -262,43 +262,47 @@ mod tests {
             (&[one, two], &[data_dir], ReachKind::HardNat),
             (&[tcp], &[data_dir], ReachKind::NoUdp),
         ] {
-            let exposure = observed_at(observations);
-            assert_eq!((&exposure.observed[..], exposure.kind()), (observed, kind), "{observations:?}");
+            let external = observed_at(observations);
+            assert_eq!((&external.observed[..], external.kind()), (observed, kind), "{observations:?}");
         }
     }
 
     #[test]
     fn a_lying_peer_displaces_no_address_and_changes_the_record_twice_a_minute() {
-        let mut exposure = observed_at(&[quic(HOME)]);
+        let mut external = observed_at(&[quic(HOME)]);
         let mut records = BTreeSet::new();
         for second in 0..60 {
-            exposure.sight(at(second), NodeId::from_bytes([9; 32]), quic(&format!("198.51.100.{second}:1")));
-            exposure.update(at(second), |_| true);
-            assert!(exposure.addresses().contains(&quic(HOME)));
-            records.insert(exposure.addresses());
+            external.observe(
+                at(second),
+                NodeId::from_bytes([9; 32]),
+                quic(&format!("198.51.100.{second}:1")),
+            );
+            external.update(at(second), |_| true);
+            assert!(external.addresses().contains(&quic(HOME)));
+            records.insert(external.addresses());
         }
         assert_eq!(records.len(), 2);
     }
 
     #[test]
     fn an_observed_address_expires_after_a_disconnect_or_a_move() {
-        let mut exposure = observed_at(&[quic(HOME)]);
-        exposure.update(at(59), |_| false);
-        assert_eq!(exposure.addresses(), [quic(HOME), quic(LAN)]);
-        exposure.update(at(60), |_| false);
-        assert_eq!(exposure.addresses(), [quic(LAN)]);
-        let mut exposure = observed_at(&[quic(HOME)]);
-        exposure.listen(vec![quic("10.0.0.2:7171")]);
-        exposure.update(at(1), |_| false);
-        assert_eq!(exposure.addresses(), [quic("10.0.0.2:7171")]);
+        let mut external = observed_at(&[quic(HOME)]);
+        external.update(at(59), |_| false);
+        assert_eq!(external.addresses(), [quic(HOME), quic(LAN)]);
+        external.update(at(60), |_| false);
+        assert_eq!(external.addresses(), [quic(LAN)]);
+        let mut external = observed_at(&[quic(HOME)]);
+        external.set_listening(vec![quic("10.0.0.2:7171")]);
+        external.update(at(1), |_| false);
+        assert_eq!(external.addresses(), [quic("10.0.0.2:7171")]);
     }
 
     #[test]
     fn a_mapping_behind_a_second_nat_is_not_announced() {
         for (mapped, is_open) in [(HOME, true), ("100.64.0.7:7171", false), ("198.51.100.1:7171", false)] {
-            let mut exposure = observed_at(&[quic(HOME)]);
-            exposure.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
-            assert_eq!(exposure.open_address().is_some(), is_open, "{mapped}");
+            let mut external = observed_at(&[quic(HOME)]);
+            external.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
+            assert_eq!(external.open_address().is_some(), is_open, "{mapped}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! It asks only once a member in another network has had no direct connection for a few seconds, so never in an overlay on one LAN.
 //! The mapping then stays until the daemon ends or the machine moves.
 
-use super::external_addresses::{Exposure, Mapping};
+use super::external_addresses::{ExternalAddresses, Mapping};
 use super::mapped_port::{self, MappedPort};
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::source_for;
@@ -37,12 +37,13 @@ pub(crate) struct Mapper {
 }
 
 impl Mapper {
-    /// Starts the task, which stores its results in `exposure`.
-    pub(crate) fn start(exposure: Arc<Mutex<Exposure>>, events: EventSink) -> Self {
+    /// Starts the task, which stores its results in `external_addresses`.
+    pub(crate) fn start(external_addresses: Arc<Mutex<ExternalAddresses>>, events: EventSink) -> Self {
         let (wanted, is_wanted) = watch::channel(false);
         let (stop, stopped) = oneshot::channel();
         let moved = Arc::new(Notify::new());
-        let mut task = Task { exposure, events, is_wanted, moved: moved.clone(), ports: Vec::new() };
+        let mut task =
+            Task { external_addresses, events, is_wanted, moved: moved.clone(), ports: Vec::new() };
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = task.run() => {}
@@ -54,8 +55,14 @@ impl Mapper {
     }
 
     /// Decides whether a mapping is needed. Call it about once a second.
-    pub(crate) fn follow(&mut self, now: Moment, membership: &Membership, exposure: &Exposure) {
-        let is_missing = exposure.open_address().is_none() && lacks_direct(membership, exposure);
+    pub(crate) fn update(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        external_addresses: &ExternalAddresses,
+    ) {
+        let is_missing =
+            external_addresses.open_address().is_none() && lacks_direct(membership, external_addresses);
         self.missing_since = is_missing.then(|| self.missing_since.unwrap_or(now));
         let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= REQUEST_DELAY);
         self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
@@ -75,9 +82,9 @@ impl Mapper {
 
 /// Whether a member in another network has no direct connection. One that isn't alive counts only if none is connected: otherwise
 /// it is more likely to be switched off than out of reach.
-fn lacks_direct(membership: &Membership, exposure: &Exposure) -> bool {
+fn lacks_direct(membership: &Membership, external_addresses: &ExternalAddresses) -> bool {
     let remote = membership.records().filter(|record| {
-        exposure.is_remote(&record.statement().addresses)
+        external_addresses.is_remote(&record.statement().addresses)
             && record.id() != membership.me()
             && membership.admits(record)
     });
@@ -89,7 +96,7 @@ fn lacks_direct(membership: &Membership, exposure: &Exposure) -> bool {
 }
 
 struct Task {
-    exposure: Arc<Mutex<Exposure>>,
+    external_addresses: Arc<Mutex<ExternalAddresses>>,
     events: EventSink,
     is_wanted: watch::Receiver<bool>,
     moved: Arc<Notify>,
@@ -106,22 +113,22 @@ impl Task {
                 // The request is repeated as long as a member is missing.
                 let level = if is_new { Level::Info } else { Level::Debug };
                 self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
-                lock(&self.exposure).set_mapping(Mapping::Refused);
+                lock(&self.external_addresses).set_mapping(Mapping::Refused);
                 let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
             }
             while let Some(first) = self.ports.first() {
                 let mapped = self.ports.iter().map(MappedPort::external).collect();
-                lock(&self.exposure).set_mapping(Mapping::Granted(first.protocol(), mapped));
+                lock(&self.external_addresses).set_mapping(Mapping::Granted(first.protocol(), mapped));
                 let interval = (first.lifetime() / 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
                 let _elapsed = timeout(interval, self.moved.notified()).await;
                 self.renew().await;
             }
-            lock(&self.exposure).set_mapping(Mapping::NotRequested);
+            lock(&self.external_addresses).set_mapping(Mapping::NotRequested);
         }
     }
 
     fn listening(&self) -> Vec<Address> {
-        lock(&self.exposure).listening().to_vec()
+        lock(&self.external_addresses).listening().to_vec()
     }
 
     /// Maps the listening ports on the router's network. Fails if none is mapped.

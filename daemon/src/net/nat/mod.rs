@@ -13,6 +13,6 @@ mod mapper;
 pub(crate) mod rendezvous;
 mod report;
 
-pub(crate) use external_addresses::Exposure;
+pub(crate) use external_addresses::ExternalAddresses;
 pub(crate) use mapper::Mapper;
 pub(crate) use report::Report;

@@ -18,16 +18,16 @@ const NONCE_BYTES: usize = 24;
 const PADDED_BYTES: std::ops::Range<usize> = 460..900;
 
 /// The keys of the items from one member to another on one day.
-pub(crate) struct Keys {
+pub(crate) struct ItemKeys {
     item: SigningKey,
     cipher: XChaCha20Poly1305,
 }
 
-impl Keys {
+impl ItemKeys {
     /// `author` is this node or `peer`. `None` if `peer` is no valid key.
     pub(crate) fn new(me: &Keypair, peer: &NodeId, author: &NodeId, day: u64) -> Option<Self> {
         let material = [&me.shared_secret(peer)?[..], author.as_bytes(), &day.to_be_bytes()].concat();
-        Some(Keys {
+        Some(ItemKeys {
             item: SigningKey::from_bytes(&blake3::derive_key("chinwag 2026 meeting place item", &material)),
             cipher: XChaCha20Poly1305::new(
                 &blake3::derive_key("chinwag 2026 meeting place cipher", &material).into(),
@@ -72,8 +72,9 @@ mod tests {
     #[test]
     fn only_the_recipient_finds_and_decrypts_an_item() {
         let [bob, cyn, eve] = [1, 2, 3].map(|n| Keypair::from_secret([n; 32]));
-        let keys =
-            |me, peer: &Keypair, author: &Keypair, day| Keys::new(me, &peer.id(), &author.id(), day).unwrap();
+        let keys = |me, peer: &Keypair, author: &Keypair, day| {
+            ItemKeys::new(me, &peer.id(), &author.id(), day).unwrap()
+        };
         for count in 0..=ADDRESSES_MAX {
             let addresses = vec!["/ip6/2001:db8::1/udp/7171/quic-v1".parse().unwrap(); count];
             let item = keys(&bob, &cyn, &bob, 7).seal(&addresses, WallTime::from_unix_ms(7 * DAY_MS));
@@ -86,7 +87,7 @@ mod tests {
             }
         }
         assert!(
-            Keys::new(&bob, &NodeId::from_bytes([0; 32]), &bob.id(), 7).is_none(),
+            ItemKeys::new(&bob, &NodeId::from_bytes([0; 32]), &bob.id(), 7).is_none(),
             "a key of small order"
         );
     }

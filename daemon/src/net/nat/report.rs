@@ -1,6 +1,6 @@
 //! This machine's reachability as text: a line for `status`, and a finding for `doctor`.
 
-use super::external_addresses::{Exposure, Mapping};
+use super::external_addresses::{ExternalAddresses, Mapping};
 use crate::config::PORT;
 use crate::events::Reporter;
 use chinwag_api::{Finding, ReachKind, Reachability};
@@ -14,7 +14,7 @@ const NAMED_MAX: usize = 3;
 
 /// This machine's external addresses, and the members without a direct connection.
 pub(crate) struct Report {
-    exposure: Exposure,
+    external_addresses: ExternalAddresses,
     /// The names of relayed members, by the name of their relay.
     relayed: BTreeMap<String, Vec<String>>,
     /// Live members in other networks that no dial reaches.
@@ -26,9 +26,15 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(exposure: Exposure, node: &Node, reporter: &Reporter, now: Moment) -> Self {
+    pub(crate) fn new(
+        external_addresses: ExternalAddresses,
+        node: &Node,
+        reporter: &Reporter,
+        now: Moment,
+    ) -> Self {
         let (relayed, unreachable, has_down_member, has_open_member) = Default::default();
-        let mut report = Report { exposure, relayed, unreachable, has_down_member, has_open_member };
+        let mut report =
+            Report { external_addresses, relayed, unreachable, has_down_member, has_open_member };
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = reporter.name(&member.id);
@@ -38,7 +44,7 @@ impl Report {
                 Some(Route::Relay(relay)) => {
                     report.relayed.entry(reporter.name(&relay)).or_default().push(name)
                 }
-                None if report.exposure.is_remote(&member.addresses) => match member.state {
+                None if report.external_addresses.is_remote(&member.addresses) => match member.state {
                     State::Alive if membership.is_dialled(&member.id) => report.unreachable.push(name),
                     state => report.has_down_member |= state == State::Down,
                 },
@@ -50,11 +56,11 @@ impl Report {
 
     /// `None` for a daemon that listens on loopback only.
     pub(crate) fn reachability(&self) -> Option<Reachability> {
-        if self.exposure.listening().iter().all(Address::is_loopback) {
+        if self.external_addresses.listening().iter().all(Address::is_loopback) {
             return None;
         }
-        let kind = self.exposure.kind();
-        let open = self.exposure.open_address().map(|at| at.to_string()).unwrap_or_default();
+        let kind = self.external_addresses.kind();
+        let open = self.external_addresses.open_address().map(|at| at.to_string()).unwrap_or_default();
         let mut parts = vec![match kind {
             ReachKind::Open => format!("open: others connect to {open}"),
             ReachKind::Public => format!("public address {open}; no member has connected to it yet"),
@@ -63,10 +69,10 @@ impl Report {
             ReachKind::NoUdp => "TCP only: UDP seems to be blocked here".into(),
             ReachKind::Local => "no member outside this network is connected".into(),
         }];
-        parts.extend(match self.exposure.mapping() {
+        parts.extend(match self.external_addresses.mapping() {
             Mapping::NotRequested => None,
             Mapping::Refused => Some("the router maps no port".into()),
-            Mapping::Granted(..) if self.exposure.mapped().next().is_none() => {
+            Mapping::Granted(..) if self.external_addresses.mapped().next().is_none() => {
                 Some("the router maps a port, but is behind a second NAT".into())
             }
             Mapping::Granted(protocol, _) => Some(format!("port mapped by {protocol}")),
@@ -80,9 +86,9 @@ impl Report {
 
     pub(crate) fn finding(&self) -> Option<Finding> {
         let Reachability { kind, message } = self.reachability()?;
-        let port = self.exposure.quic_port(true).unwrap_or(PORT);
+        let port = self.external_addresses.quic_port(true).unwrap_or(PORT);
         let server = "run one member on a host with a public address, without --no-relay";
-        let is_open = self.exposure.open_address().is_some();
+        let is_open = self.external_addresses.open_address().is_some();
         let finding =
             if !self.unreachable.is_empty() || self.has_down_member && !self.has_open_member && !is_open {
                 Finding::warning("reach", format!("{message} · no member relays"), server)

@@ -8,12 +8,12 @@ use super::address::{from_multiaddr, peer_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
 use super::admission_queue::AdmissionQueue;
 use super::base::{Muxed, innermost_io};
-use super::clocks::Clocks;
+use super::clocks::PeerClocks;
 use super::close_timeout::CloseTimeout;
 use super::dialling::{DialPlans, DialSlot};
 use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
-use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, Happening};
+use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent};
 use chinwag_base::NodeId;
 use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{
@@ -73,7 +73,7 @@ pub(super) struct Shared {
     pub(super) dial_plans: DialPlans,
     /// Completed handshakes that the swarm has not reported yet, by peer, direction and address.
     handshake: Mutex<VecDeque<(Key, Handshake)>>,
-    pub(super) clocks: Clocks,
+    pub(super) clocks: PeerClocks,
     /// Peers that a lab has cut off, see [`Network::cut`](super::Network::cut).
     pub(super) cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
@@ -93,7 +93,7 @@ impl Shared {
             connections: AtomicUsize::new(0),
             dial_plans: DialPlans::default(),
             handshake: Mutex::default(),
-            clocks: Clocks::default(),
+            clocks: PeerClocks::default(),
             cut: watch::Sender::default(),
             queue: AdmissionQueue::default(),
             lingering: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
@@ -152,12 +152,12 @@ impl Shared {
 
     /// Reports a refusal, unless the inbox is half full.
     pub(super) fn report_refusal(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
-        let happening = Happening::Refused { address: from_multiaddr(address), peer, why };
+        let event = NetEvent::Refused { address: from_multiaddr(address), peer, why };
         // Half of the inbox is reserved for members' events.
         if let Some(events) =
             self.events.upgrade().filter(|events| events.capacity() > events.max_capacity() / 2)
         {
-            let _full = events.try_send((happening, None));
+            let _full = events.try_send((event, None));
         }
     }
 

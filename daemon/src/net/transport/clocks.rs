@@ -47,7 +47,7 @@ fn ahead(theirs: WallTime, ours: WallTime) -> i64 {
 
 /// The estimated difference between another member's clock and ours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Difference {
+pub struct ClockOffset {
     /// The peer's lead in milliseconds, assuming that its clock wasn't set since the reading.
     pub ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if unknown.
@@ -58,9 +58,9 @@ pub struct Difference {
 
 /// The newest reading of each member that connected recently.
 #[derive(Debug, Clone, Default)]
-pub struct Clocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
+pub struct PeerClocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
-impl Clocks {
+impl PeerClocks {
     /// Stores a reading taken at `taken_at`.
     pub(super) fn insert(&self, peer: NodeId, reading: ClockReading, taken_at: Moment) {
         let mut all = lock(&self.0);
@@ -81,12 +81,12 @@ impl Clocks {
 
     /// The differences at `now`, when our wall clock reads `wall`. They take into account that our clock may have been set since
     /// the reading.
-    pub fn differences(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, Difference> {
+    pub fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
         let difference = |(reading, taken_at): &(ClockReading, Moment)| {
             let age = now.since(*taken_at);
             let expected = reading.at.plus_ms(age.as_millis() as u64);
             let ahead_ms = reading.ahead_ms.saturating_add(ahead(expected, wall));
-            Difference { ahead_ms, error_ms: reading.error_ms, age }
+            ClockOffset { ahead_ms, error_ms: reading.error_ms, age }
         };
         lock(&self.0).iter().map(|(peer, kept)| (*peer, difference(kept))).collect()
     }
@@ -115,14 +115,14 @@ mod tests {
 
     #[test]
     fn the_more_precise_reading_is_kept_and_readings_are_bounded() {
-        let clocks = Clocks::default();
+        let clocks = PeerClocks::default();
         let peer = |n: usize| {
             let mut bytes = [0; 32];
             bytes[..8].copy_from_slice(&n.to_be_bytes());
             NodeId::from_bytes(bytes)
         };
         let taken_at = Moment::from_millis;
-        let ahead = |now, wall| clocks.differences(taken_at(now), at(wall)).get(&peer(0)).map(|d| d.ahead_ms);
+        let ahead = |now, wall| clocks.offsets(taken_at(now), at(wall)).get(&peer(0)).map(|d| d.ahead_ms);
         clocks.insert(peer(0), ClockReading::round_trip(at(1_000), at(9_000), at(1_000)), taken_at(5_000));
         clocks.insert(peer(0), ClockReading::one_way(at(1_000), at(1_100)), taken_at(5_100));
         assert_eq!(ahead(6_000, 2_000), Some(8_000));
@@ -132,7 +132,7 @@ mod tests {
         for n in 1..2 * CONNECTIONS_MAX {
             clocks.insert(peer(n), ClockReading::one_way(at(0), at(70_000)), taken_at(70_000 + n as u64));
         }
-        assert_eq!(clocks.differences(taken_at(0), at(0)).len(), CONNECTIONS_MAX);
+        assert_eq!(clocks.offsets(taken_at(0), at(0)).len(), CONNECTIONS_MAX);
         assert_eq!(ahead(0, 0), None, "the oldest reading is evicted");
     }
 }

@@ -82,13 +82,13 @@ impl Path {
 
 /// An event or a frame from the network.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Happening {
+pub enum NetEvent {
     /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
     /// interfaces.
     Listening(Vec<Address>),
     /// A listener has failed, for this reason.
     ListenerFailed(String),
-    /// The lanes to a peer are open. Sent once until [`Happening::Disconnected`].
+    /// The lanes to a peer are open. Sent once until [`NetEvent::Disconnected`].
     Connected {
         /// The peer.
         peer: NodeId,
@@ -105,7 +105,7 @@ pub enum Happening {
         path: Path,
     },
     /// A peer across the internet has reported the address from which our packets reach it.
-    Seen {
+    AddressObserved {
         /// The peer.
         by: NodeId,
         /// Our address, unverified.

@@ -4,7 +4,7 @@
 //! next, so a member that floods others delays mostly itself. A lane whose queue is full isn't read: its frames wait at the
 //! peer, and none is dropped.
 
-use super::Happening;
+use super::NetEvent;
 use super::connection::Peer;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
@@ -25,7 +25,7 @@ const PROBES_IN_A_ROW_MAX: u32 = 64;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
 /// received its `Connected`, and delivered before its `Disconnected`.
-pub(super) type QueuedEvent = (Happening, Option<Arc<Peer>>);
+pub(super) type QueuedEvent = (NetEvent, Option<Arc<Peer>>);
 
 /// The sending end for the swarm's events.
 pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
@@ -168,7 +168,7 @@ pub struct Inbox {
     events: tokio::sync::mpsc::Receiver<QueuedEvent>,
     frames: Arc<Shared>,
     /// The `Disconnected` of a peer whose last frames are delivered first.
-    pending_disconnect: Option<(NodeId, Happening)>,
+    pending_disconnect: Option<(NodeId, NetEvent)>,
     probes_in_a_row: u32,
 }
 
@@ -185,12 +185,12 @@ pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, Fra
 
 impl Inbox {
     /// The next event or frame: events first, then probes, then other frames. `None` when the network has ended. Cancel safe.
-    pub async fn next(&mut self) -> Option<Happening> {
+    pub async fn next(&mut self) -> Option<NetEvent> {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// The next event or frame that has already arrived.
-    pub fn try_next(&mut self) -> Option<Happening> {
+    pub fn try_next(&mut self) -> Option<NetEvent> {
         self.next().now_or_never().flatten()
     }
 
@@ -219,21 +219,21 @@ impl Inbox {
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Happening>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<NetEvent>> {
         let mut has_ended = false;
         if self.pending_disconnect.is_none() {
             match self.events.poll_recv(cx) {
-                Poll::Ready(Some((happening @ Happening::Disconnected { .. }, Some(peer)))) => {
-                    self.pending_disconnect = Some((peer.id, happening));
+                Poll::Ready(Some((event @ NetEvent::Disconnected { .. }, Some(peer)))) => {
+                    self.pending_disconnect = Some((peer.id, event));
                 }
-                Poll::Ready(Some((happening, peer))) => {
+                Poll::Ready(Some((event, peer))) => {
                     if let Some(peer) = peer {
                         let (lanes, bytes, is_waiting, cost, is_paused) = Default::default();
                         let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost, is_paused };
                         lock(&self.frames.queues).peers.insert(peer.id, queue);
                         peer.activate();
                     }
-                    return Poll::Ready(Some(happening));
+                    return Poll::Ready(Some(event));
                 }
                 Poll::Ready(None) => has_ended = true,
                 Poll::Pending => {}
@@ -241,17 +241,16 @@ impl Inbox {
         }
         self.frames.driver.register(cx.waker());
         let queues = &mut *lock(&self.frames.queues);
-        if let Some((peer, happening)) =
-            self.pending_disconnect.take_if(|(peer, _)| !queues.ready.contains(peer))
+        if let Some((peer, event)) = self.pending_disconnect.take_if(|(peer, _)| !queues.ready.contains(peer))
         {
             queues.remove(&peer);
-            return Poll::Ready(Some(happening));
+            return Poll::Ready(Some(event));
         }
         let ending = self.pending_disconnect.as_ref().map(|(peer, _)| *peer);
         match queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX) {
             Some((peer, lane, bytes)) => {
                 self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
-                Poll::Ready(Some(Happening::Frame { peer, lane, bytes }))
+                Poll::Ready(Some(NetEvent::Frame { peer, lane, bytes }))
             }
             None if has_ended => Poll::Ready(None),
             None => Poll::Pending,
@@ -283,7 +282,7 @@ mod tests {
         let peers = std::array::from_fn(|n| Peer::new(NodeId::from_bytes([n as u8; 32]), false));
         for peer in &peers {
             let address = "/ip4/127.0.0.1/tcp/1".parse().ok();
-            let happening = Happening::Connected {
+            let event = NetEvent::Connected {
                 peer: peer.id,
                 path: crate::net::transport::Path {
                     route: chinwag_membership::Route::Near,
@@ -292,8 +291,8 @@ mod tests {
                 },
                 grant: grant(),
             };
-            assert!(events.try_send((happening, Some(Arc::clone(peer)))).is_ok());
-            assert!(matches!(inbox.try_next(), Some(Happening::Connected { .. })));
+            assert!(events.try_send((event, Some(Arc::clone(peer)))).is_ok());
+            assert!(matches!(inbox.try_next(), Some(NetEvent::Connected { .. })));
         }
         (frames, inbox, peers, events)
     }
@@ -306,7 +305,7 @@ mod tests {
 
     fn next(inbox: &mut Inbox) -> Option<(NodeId, Lane)> {
         match inbox.try_next()? {
-            Happening::Frame { peer, lane, .. } => Some((peer, lane)),
+            NetEvent::Frame { peer, lane, .. } => Some((peer, lane)),
             other => panic!("{other:?}"),
         }
     }
@@ -376,10 +375,10 @@ mod tests {
         inbox.charge(&one.id, Moment::from_millis(1), Duration::from_secs(1));
         let reason = super::super::DisconnectReason::Reset;
         assert!(
-            events.try_send((Happening::Disconnected { peer: one.id, reason }, Some(one.clone()))).is_ok()
+            events.try_send((NetEvent::Disconnected { peer: one.id, reason }, Some(one.clone()))).is_ok()
         );
         assert_eq!(next(&mut inbox), Some((one.id, Lane::Bulk)));
-        assert!(matches!(inbox.try_next(), Some(Happening::Disconnected { .. })));
+        assert!(matches!(inbox.try_next(), Some(NetEvent::Disconnected { .. })));
         assert_eq!(next(&mut inbox), Some((other.id, Lane::Gossip)));
         assert!(frames.poll_ready(&one, Lane::Gossip).is_pending(), "nothing comes after it");
     }

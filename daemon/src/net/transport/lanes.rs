@@ -12,7 +12,7 @@ use super::handler::{FromHandler, Handler};
 use super::inbox::{FrameSender, QueuedEvent};
 use super::links::{Link, Links};
 use super::relay::Relay;
-use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, Happening, Path};
+use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path};
 use chinwag_base::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
 use chinwag_membership::Route;
@@ -139,7 +139,7 @@ impl Lanes {
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.relay_dials.clear();
-        self.emit((Happening::Moved, None));
+        self.emit((NetEvent::Moved, None));
     }
 
     pub(super) fn link(&self, peer: &NodeId, id: ConnectionId) -> Option<&Link> {
@@ -206,9 +206,9 @@ impl Lanes {
         let is_cut = self.shared.is_cut(&peer);
         let connected = self.peers.get_mut(&peer).and_then(|links| links.open(id, peer, is_cut));
         self.choose(peer);
-        if let Some((happening, shared_peer)) = connected {
+        if let Some((event, shared_peer)) = connected {
             lock(&self.connected_peers).insert(peer, shared_peer.clone());
-            self.emit((happening, Some(shared_peer)));
+            self.emit((event, Some(shared_peer)));
         }
         self.relay_dials.remove(&peer);
         if let Some(address) = self.path(&peer).and_then(|path| path.address) {
@@ -298,7 +298,7 @@ impl Lanes {
     fn report_dial_failure(&mut self, peer: NodeId) {
         let Some(Dial::Failed(why)) = self.dials.get(&peer) else { return };
         match self.peers.get(&peer) {
-            None => self.emit((Happening::DialFailed { peer, why: why.clone() }, None)),
+            None => self.emit((NetEvent::DialFailed { peer, why: why.clone() }, None)),
             Some(links) if links.path().is_none() => return,
             Some(_) => {}
         }

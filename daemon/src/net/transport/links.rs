@@ -9,7 +9,7 @@ use super::connection::{CloseMode, Connection, Peer};
 use super::exchange::Handshake;
 use super::frame::{TRUNCATED, is_timeout};
 use super::inbox::QueuedEvent;
-use super::{DisconnectReason, Happening, Path, SIMULTANEOUS_MS};
+use super::{DisconnectReason, NetEvent, Path, SIMULTANEOUS_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
 use libp2p::swarm::{ConnectionError, ConnectionId};
@@ -125,14 +125,14 @@ impl Links {
         id: ConnectionId,
         peer: NodeId,
         is_cut: bool,
-    ) -> Option<(Happening, Arc<Peer>)> {
+    ) -> Option<(NetEvent, Arc<Peer>)> {
         let link = self.all.iter_mut().find(|link| link.id == id)?;
         link.ready = true;
         let is_first = self.reported.is_none();
         let (shared, _) = self.reported.get_or_insert_with(|| (Peer::new(peer, is_cut), link.path));
         link.connection.attach(shared.clone());
         let Handshake { grant, .. } = link.handshake.clone();
-        is_first.then(|| (Happening::Connected { peer, path: link.path, grant }, shared.clone()))
+        is_first.then(|| (NetEvent::Connected { peer, path: link.path, grant }, shared.clone()))
     }
 
     /// Removes a connection. Returns `Disconnected` if it was the last open one.
@@ -141,11 +141,11 @@ impl Links {
         let (peer, _) = self.reported.take_if(|_| !self.all.iter().any(|link| link.ready))?;
         // Breaks the `Arc` cycle between the peer and its connections.
         peer.set_connections(Vec::new());
-        Some((Happening::Disconnected { peer: peer.id, reason }, Some(peer)))
+        Some((NetEvent::Disconnected { peer: peer.id, reason }, Some(peer)))
     }
 
     /// Selects the connection to use and retires the others. Returns `Rerouted` if the path has changed.
-    pub(super) fn choose(&mut self, me: NodeId) -> Option<Happening> {
+    pub(super) fn choose(&mut self, me: NodeId) -> Option<NetEvent> {
         let (peer, path) = self.reported.as_mut()?;
         let by_smaller = |link: &Link| link.path.dialled == (me < peer.id);
         let better = |a: &&Link, b: &&Link| {
@@ -169,6 +169,6 @@ impl Links {
             peer.close();
         }
         let has_changed = std::mem::replace(path, best.path) != best.path;
-        has_changed.then_some(Happening::Rerouted { peer: peer.id, path: best.path })
+        has_changed.then_some(NetEvent::Rerouted { peer: peer.id, path: best.path })
     }
 }

@@ -43,8 +43,8 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-pub use clocks::{Clocks, Difference};
-pub use event::{DialFailure, DisconnectReason, Happening, Path};
+pub use clocks::{ClockOffset, PeerClocks};
+pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
@@ -53,10 +53,10 @@ pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
 pub(crate) use host::{Host, ROUTES, interfaces_v6};
 pub(crate) use listening::Listening;
 
-use crate::net::kad::Shelf;
+use crate::net::kad::BlobStore;
 use admission::Admission;
 use auth::Shared;
-use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_WALKS_MAX};
+use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_LOOKUPS_MAX};
 use chinwag_base::{Address, Keypair, Lane, NodeId};
 use chinwag_crdt::Verifier;
 use chinwag_os::Progress;
@@ -96,7 +96,7 @@ const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a bootstrap in
 /// either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256 KiB for each,
 /// also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
-const STREAMS_MAX: usize = 14 + 2 * (KAD_WALKS_MAX + 1);
+const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
 /// Minimum time before a connection can be evicted from a full admission queue.
 const ADMISSION_GRACE_MS: u64 = 1_000;
 /// Requests queued for the swarm's task.
@@ -114,7 +114,7 @@ pub struct NetworkConfig {
     /// Decides which peers may connect.
     pub admission: Arc<dyn Admission>,
     /// The blobs that Kademlia serves to members.
-    pub(crate) blobs: Arc<dyn Shelf>,
+    pub(crate) blobs: Arc<dyn BlobStore>,
     /// The node's signature verifier. Connection tasks use it to verify frames before the driver gets them.
     pub verifier: Verifier,
     /// Whether this node relays for other members.
@@ -182,14 +182,14 @@ impl Network {
         route.ok_or(SendError::NotConnected)?.push(lane, slot, bytes)
     }
 
-    /// Dials `peer` at these addresses. The result is one [`Happening::Connected`] or [`Happening::DialFailed`]. For a relayed
-    /// peer it is [`Happening::Rerouted`] or none. Has no effect while the peer is connected directly, or being dialled at the same
+    /// Dials `peer` at these addresses. The result is one [`NetEvent::Connected`] or [`NetEvent::DialFailed`]. For a relayed
+    /// peer it is [`NetEvent::Rerouted`] or none. Has no effect while the peer is connected directly, or being dialled at the same
     /// addresses. False if too many requests are queued.
     pub fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
     }
 
-    /// Dials `peer` through one relay after the other. The result is [`Happening::Connected`] or none. A connection through a relay
+    /// Dials `peer` through one relay after the other. The result is [`NetEvent::Connected`] or none. A connection through a relay
     /// that isn't listed is closed first; any other one stays, and nothing is dialled.
     pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
         let _full = self.commands.try_send(Command::DialThrough(peer, relays));
@@ -221,7 +221,7 @@ impl Network {
     }
 
     /// The live readings of other members' clocks. They stay available after the network has ended.
-    pub fn clocks(&self) -> Clocks {
+    pub fn clocks(&self) -> PeerClocks {
         self.shared.clocks.clone()
     }
 
@@ -234,7 +234,7 @@ impl Network {
     }
 }
 
-/// Starts the network. When this returns, all listeners are bound, and the first event is [`Happening::Listening`].
+/// Starts the network. When this returns, all listeners are bound, and the first event is [`NetEvent::Listening`].
 ///
 /// # Errors
 /// See [`NetworkError`]. No task or listener is left running.

@@ -7,9 +7,7 @@ use super::host::Host;
 use super::inbox::{EventSender, FrameSender};
 use super::lanes::Lanes;
 use super::listening::Listening;
-use super::{
-    AGENT, CLOSE_MS_MAX, ConnectedPeers, Happening, NetworkConfig, NetworkError, STREAMS_MAX, relay,
-};
+use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
 use crate::net::kad;
 use chinwag_base::address::Network;
 use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
@@ -111,7 +109,7 @@ impl Task {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
         // Emitted after the disconnects that the change has caused.
-        lanes.emit((Happening::Listening(announced), None));
+        lanes.emit((NetEvent::Listening(announced), None));
     }
 
     /// Runs until shutdown, or until all handles or the inbox are dropped.
@@ -146,7 +144,7 @@ impl Task {
 
     async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         if let Some(why) = Listening::failure(&event) {
-            self.swarm.behaviour_mut().lanes.emit((Happening::ListenerFailed(why), None));
+            self.swarm.behaviour_mut().lanes.emit((NetEvent::ListenerFailed(why), None));
         }
         if self.listening.on_swarm_event(&event) {
             self.report_listening();
@@ -157,12 +155,12 @@ impl Task {
             }
             SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) => {
                 match &queued.0 {
-                    Happening::Connected { peer, path, .. } => {
+                    NetEvent::Connected { peer, path, .. } => {
                         // Kademlia needs an address for its table, and never dials it.
                         let address = path.address.as_ref().map_or_else(|| through(peer), to_multiaddr);
                         self.swarm.behaviour_mut().kad.add_member(*peer, address);
                     }
-                    Happening::Disconnected { peer, .. } => {
+                    NetEvent::Disconnected { peer, .. } => {
                         self.swarm.behaviour_mut().kad.remove_member(*peer);
                     }
                     _ => {}
@@ -180,7 +178,7 @@ impl Task {
                     && let Some(link) = self.swarm.behaviour().lanes.link(&by, connection_id)
                     && link.path().route == Route::Internet
                 {
-                    let _closed = self.events.send((Happening::Seen { by, at }, None)).await;
+                    let _closed = self.events.send((NetEvent::AddressObserved { by, at }, None)).await;
                 }
             }
             _ => {}

@@ -3,11 +3,11 @@
 use super::shared::Shared;
 use super::tests::{Running, blob_of};
 use super::*;
-use crate::engine::shelf::OverlayShelf;
-use crate::net::kad::Shelf;
+use crate::engine::blob_store::OverlayBlobStore;
+use crate::net::kad::BlobStore;
 use crate::store::state::faulty::Faults;
 use chinwag_base::NodeId;
-use chinwag_base::limits::SHELF_READS_PER_SECOND_MAX;
+use chinwag_base::limits::KAD_READS_PER_SECOND_MAX;
 use chinwag_dht::{BatchId, BlobHash, Change, Record, RecordKey};
 use chinwag_os::clock;
 use std::sync::atomic::Ordering::SeqCst;
@@ -91,7 +91,7 @@ async fn a_writer_that_panics_is_noticed() {
 }
 
 /// What a swarm's task finds, at the first question or a later one.
-async fn found_soon(shelf: &OverlayShelf, key: &RecordKey) -> bool {
+async fn found_soon(shelf: &OverlayBlobStore, key: &RecordKey) -> bool {
     for _ in 0..500 {
         if shelf.get(key).is_some() {
             return true;
@@ -116,7 +116,7 @@ async fn a_shelf_answers_at_once_but_waits_for_nobody() {
     let (store, faults) = holding(dir.path(), kept).await;
     let reader = RecordReader { db: store.db.clone() };
     let (commands, _queue) = mpsc::channel(1);
-    let shelf = OverlayShelf::new(reader, &commands);
+    let shelf = OverlayBlobStore::new(reader, &commands);
     assert!(shelf.get(&blobs[0].0).is_some(), "the first question finds it");
     assert!(store.db.while_locked(|| shelf.get(&blobs[0].0)).is_some(), "and it is at hand then");
 
@@ -134,9 +134,9 @@ async fn a_shelf_reads_so_often_within_a_second() {
     let (key, change) = living(b"held");
     let (store, _) = holding(dir.path(), vec![change]).await;
     let (commands, _queue) = mpsc::channel(1);
-    let shelf = OverlayShelf::new(RecordReader { db: store.db.clone() }, &commands);
+    let shelf = OverlayBlobStore::new(RecordReader { db: store.db.clone() }, &commands);
     let began = std::time::Instant::now();
-    for n in 0u32..SHELF_READS_PER_SECOND_MAX {
+    for n in 0u32..KAD_READS_PER_SECOND_MAX {
         assert!(shelf.get(&RecordKey::Blob(BlobHash::of(&n.to_be_bytes()))).is_none());
     }
     let first = shelf.get(&key);

@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::net::transport::admission::RefusalReason;
-use crate::net::transport::{DialFailure, Happening, RedeemError, Redeemed, identify, redeem};
+use crate::net::transport::{DialFailure, NetEvent, RedeemError, Redeemed, identify, redeem};
 use chinwag_base::invite::{OverlayHint, Secret};
 use chinwag_base::{Grant, GrantError, Invite, Role};
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ async fn refused(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
     let mut listener = Node::start(1, &[listen]).await;
     let mut dialler = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
     dialler.dial(&listener);
-    let (Happening::DialFailed { why: reported, .. }, Happening::Refused { why, peer, .. }) =
+    let (NetEvent::DialFailed { why: reported, .. }, NetEvent::Refused { why, peer, .. }) =
         tokio::join!(dialler.next(), listener.next())
     else {
         panic!("both sides report the refusal")
@@ -43,9 +43,9 @@ async fn the_dialler_checks_the_listener_too() {
     let listener = Node::start_with(1, FakeAdmission::of(borrowed), &[TCP]).await;
     let mut dialler = Node::start(2, &[]).await;
     dialler.dial(&listener);
-    let happening = dialler.next().await;
+    let event = dialler.next().await;
     let why = DialFailure::Denied(RefusalReason::NotGranted);
-    assert_eq!(happening, Happening::DialFailed { peer: listener.id, why });
+    assert_eq!(event, NetEvent::DialFailed { peer: listener.id, why });
 }
 
 #[tokio::test]
@@ -55,7 +55,7 @@ async fn a_dial_reports_another_peer_at_the_address() {
     let wanted = key(3).id();
     dialler.network.dial(wanted, listener.addresses.clone());
     let why = DialFailure::WrongPeer(listener.id);
-    assert_eq!(dialler.next().await, Happening::DialFailed { peer: wanted, why });
+    assert_eq!(dialler.next().await, NetEvent::DialFailed { peer: wanted, why });
 }
 
 fn secret(seed: u8) -> Secret {

@@ -1,7 +1,7 @@
 //! Opening, replacing, losing and closing connections.
 
 use super::harness::*;
-use crate::net::transport::{DialFailure, DisconnectReason, Happening, NetworkError, free_port, start};
+use crate::net::transport::{DialFailure, DisconnectReason, NetEvent, NetworkError, free_port, start};
 use chinwag_base::Lane;
 use chinwag_base::address::Transport as Kind;
 use std::collections::BTreeSet;
@@ -9,14 +9,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-fn ends(happenings: &[Happening]) -> Vec<&Happening> {
-    let reported = |happening: &&Happening| {
+fn ends(events: &[NetEvent]) -> Vec<&NetEvent> {
+    let reported = |event: &&NetEvent| {
         matches!(
-            happening,
-            Happening::Connected { .. } | Happening::Disconnected { .. } | Happening::DialFailed { .. }
+            event,
+            NetEvent::Connected { .. } | NetEvent::Disconnected { .. } | NetEvent::DialFailed { .. }
         )
     };
-    happenings.iter().filter(reported).collect()
+    events.iter().filter(reported).collect()
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
             let mut frames = BTreeSet::new();
             while frames.len() < 150 {
                 match node.next().await {
-                    Happening::Frame { bytes, .. } => assert!(frames.insert(bytes), "none comes twice"),
+                    NetEvent::Frame { bytes, .. } => assert!(frames.insert(bytes), "none comes twice"),
                     other => assert!(ends(std::slice::from_ref(&other)).is_empty(), "{other:?}"),
                 }
             }
@@ -83,13 +83,13 @@ async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     let addresses = b.addresses.clone();
     connect(&mut a, &mut b).await;
     kill(runtime).await;
-    let happening = a.next().await;
-    assert_eq!(happening, Happening::Disconnected { peer: b_id, reason: DisconnectReason::Reset });
+    let event = a.next().await;
+    assert_eq!(event, NetEvent::Disconnected { peer: b_id, reason: DisconnectReason::Reset });
     drop(b);
     // Waiting for QUIC would give `TimedOut`.
     a.network.dial(b_id, addresses);
-    let happening = a.next().await;
-    assert_eq!(happening, Happening::DialFailed { peer: b_id, why: DialFailure::Refused });
+    let event = a.next().await;
+    assert_eq!(event, NetEvent::DialFailed { peer: b_id, why: DialFailure::Refused });
 }
 
 #[tokio::test]
@@ -106,8 +106,8 @@ async fn a_restarted_peer_replaces_its_old_connection() {
     b.until_connected(a.id).await;
     let reported = [a.next().await, a.next().await];
     assert!(
-        matches!(&reported[0], Happening::Disconnected { peer, .. } if *peer == b_id)
-            && matches!(&reported[1], Happening::Connected { peer, .. } if *peer == b_id),
+        matches!(&reported[0], NetEvent::Disconnected { peer, .. } if *peer == b_id)
+            && matches!(&reported[1], NetEvent::Connected { peer, .. } if *peer == b_id),
         "{reported:?}"
     );
     a.network.send(b_id, Lane::Probe, 0, vec![1]).unwrap();
@@ -123,12 +123,9 @@ async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
     a.network.send(b.id, Lane::Bulk, 0, b"last words".to_vec()).unwrap();
     timeout(TIMEOUT, a.network.shutdown()).await.unwrap();
     assert_eq!(b.frame().await, (a.id, Lane::Bulk, b"last words".to_vec()));
-    assert_eq!(
-        b.next().await,
-        Happening::Disconnected { peer: a.id, reason: DisconnectReason::ClosedByPeer }
-    );
-    while let Some(happening) = a.inbox.next().await {
-        assert!(matches!(happening, Happening::Disconnected { .. }), "{happening:?}");
+    assert_eq!(b.next().await, NetEvent::Disconnected { peer: a.id, reason: DisconnectReason::ClosedByPeer });
+    while let Some(event) = a.inbox.next().await {
+        assert!(matches!(event, NetEvent::Disconnected { .. }), "{event:?}");
     }
     // The port is free again.
     let admission = FakeAdmission::of(grant_for(key(1).id()));
@@ -178,7 +175,7 @@ async fn both_transports_share_one_port_number() {
             Err(error) => panic!("{error}"),
         }
     };
-    let Some(Happening::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
+    let Some(NetEvent::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
     assert_eq!(addresses.iter().map(|address| address.socket.port()).collect::<Vec<_>>(), [port; 2]);
     let admission = FakeAdmission::of(grant_for(key(1).id()));
     let mut a = Node { id: key(1).id(), network, inbox, addresses, admission };
@@ -197,8 +194,8 @@ async fn tcp_is_preferred_on_loopback() {
     let (mut a, mut b) = (Node::start(1, &[QUIC, TCP]).await, Node::start(2, &[]).await);
     b.dial(&a);
     let address = b
-        .until(|happening| match happening {
-            Happening::Connected { path, grant, .. } => {
+        .until(|event| match event {
+            NetEvent::Connected { path, grant, .. } => {
                 assert!(path.dialled && grant.role() == chinwag_base::Role::Member);
                 path.address
             }
@@ -209,7 +206,7 @@ async fn tcp_is_preferred_on_loopback() {
     a.until_connected(b.id).await;
     // A dial to a connected peer has no effect.
     b.dial(&a);
-    assert_eq!(ends(&b.during(300).await), Vec::<&Happening>::new());
+    assert_eq!(ends(&b.during(300).await), Vec::<&NetEvent>::new());
 }
 
 #[tokio::test]
@@ -218,7 +215,7 @@ async fn a_dial_to_own_or_no_addresses_fails() {
     let own = node.addresses.clone();
     for (peer, addresses) in [(key(2).id(), own.clone()), (key(2).id(), vec![]), (node.id, own)] {
         node.network.dial(peer, addresses);
-        assert_eq!(node.next().await, Happening::DialFailed { peer, why: DialFailure::NoAddress });
+        assert_eq!(node.next().await, NetEvent::DialFailed { peer, why: DialFailure::NoAddress });
     }
 }
 
@@ -226,7 +223,7 @@ async fn a_dial_to_own_or_no_addresses_fails() {
 async fn keep_alives_prevent_the_quic_idle_timeout() {
     let (mut a, mut b) = pair(QUIC).await;
     fast_forward(12_000).await;
-    assert_eq!(ends(&a.during(1).await), Vec::<&Happening>::new());
+    assert_eq!(ends(&a.during(1).await), Vec::<&NetEvent>::new());
     a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
     b.frame().await;
 }
@@ -238,7 +235,7 @@ async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
         // Longer than QUIC's and the swarm's idle limits.
-        assert_eq!(ends(&a.during(12_000).await), Vec::<&Happening>::new());
+        assert_eq!(ends(&a.during(12_000).await), Vec::<&NetEvent>::new());
         a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
         b.frame().await;
     };
@@ -254,7 +251,7 @@ async fn a_killed_quic_peer_times_out() {
     kill(runtime).await;
     tokio::time::pause();
     let killed = Instant::now();
-    let Happening::Disconnected { peer, reason } = a.next().await else { panic!("the connection is lost") };
+    let NetEvent::Disconnected { peer, reason } = a.next().await else { panic!("the connection is lost") };
     assert_eq!((peer, reason), (b_id, DisconnectReason::TimedOut));
     assert!(killed.elapsed() < Duration::from_secs(12), "{:?}", killed.elapsed());
 }
@@ -269,5 +266,5 @@ async fn a_tcp_reset_fails_the_dial_without_waiting_for_quic() {
     // Waiting for QUIC would give `TimedOut`.
     node.network.dial(key(2).id(), vec![quic, tcp]);
     let why = DialFailure::Reset;
-    assert_eq!(node.next().await, Happening::DialFailed { peer: key(2).id(), why });
+    assert_eq!(node.next().await, NetEvent::DialFailed { peer: key(2).id(), why });
 }

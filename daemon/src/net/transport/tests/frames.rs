@@ -1,7 +1,7 @@
 //! Frames on lanes: delivery, backpressure and protocol violations.
 
 use super::harness::*;
-use crate::net::transport::{DisconnectReason, Happening, SendError};
+use crate::net::transport::{DisconnectReason, NetEvent, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::BULK_QUEUE_BYTES_MAX;
 use std::time::Duration;
@@ -94,12 +94,12 @@ async fn frames_sent_before_close_arrive_before_the_disconnect() {
         assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
         let mut frames = 0;
         let reason = b
-            .until(|happening| match happening {
-                Happening::Frame { .. } => {
+            .until(|event| match event {
+                NetEvent::Frame { .. } => {
                     frames += 1;
                     None
                 }
-                Happening::Disconnected { reason, .. } => Some(reason.clone()),
+                NetEvent::Disconnected { reason, .. } => Some(reason.clone()),
                 _ => None,
             })
             .await;
@@ -109,9 +109,9 @@ async fn frames_sent_before_close_arrive_before_the_disconnect() {
     }
 }
 
-fn disconnected(happening: &Happening) -> Option<DisconnectReason> {
-    match happening {
-        Happening::Disconnected { reason, .. } => Some(reason.clone()),
+fn disconnected(event: &NetEvent) -> Option<DisconnectReason> {
+    match event {
+        NetEvent::Disconnected { reason, .. } => Some(reason.clone()),
         _ => None,
     }
 }

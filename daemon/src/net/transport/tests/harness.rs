@@ -6,7 +6,7 @@ use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, Refus
 use crate::net::transport::base::base_transport;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::handler::Substream;
-use crate::net::transport::{Happening, Inbox, Network, NetworkConfig, start};
+use crate::net::transport::{Inbox, NetEvent, Network, NetworkConfig, start};
 use chinwag_base::invite::Secret;
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::Verifier;
@@ -162,7 +162,7 @@ impl Node {
     pub(super) async fn start_as(config: NetworkConfig, admission: Arc<FakeAdmission>) -> Node {
         let (id, listen) = (config.keypair.id(), config.listen.clone());
         let (network, mut inbox) = start(config).await.unwrap();
-        let Some(Happening::Listening(addresses)) = inbox.next().await else {
+        let Some(NetEvent::Listening(addresses)) = inbox.next().await else {
             panic!("listening comes first")
         };
         assert!(
@@ -176,16 +176,16 @@ impl Node {
     }
 
     /// The next event.
-    pub(super) async fn next(&mut self) -> Happening {
+    pub(super) async fn next(&mut self) -> NetEvent {
         timeout(TIMEOUT, self.inbox.next()).await.expect("an event in time").expect("the network is running")
     }
 
     /// Discards events until `wanted` returns a value.
-    pub(super) async fn until<T>(&mut self, mut wanted: impl FnMut(&Happening) -> Option<T>) -> T {
+    pub(super) async fn until<T>(&mut self, mut wanted: impl FnMut(&NetEvent) -> Option<T>) -> T {
         let search = async {
             loop {
-                let happening = self.inbox.next().await.expect("the network is running");
-                if let Some(found) = wanted(&happening) {
+                let event = self.inbox.next().await.expect("the network is running");
+                if let Some(found) = wanted(&event) {
                     return found;
                 }
             }
@@ -194,29 +194,29 @@ impl Node {
     }
 
     pub(super) async fn until_connected(&mut self, other: NodeId) {
-        self.until(|happening| match happening {
-            Happening::Connected { peer, .. } if *peer == other => Some(()),
-            Happening::DialFailed { peer, why } => panic!("dialling {peer:?} failed: {why:?}"),
+        self.until(|event| match event {
+            NetEvent::Connected { peer, .. } if *peer == other => Some(()),
+            NetEvent::DialFailed { peer, why } => panic!("dialling {peer:?} failed: {why:?}"),
             _ => None,
         })
         .await;
     }
 
     pub(super) async fn frame(&mut self) -> (NodeId, Lane, Vec<u8>) {
-        self.until(|happening| match happening {
-            Happening::Frame { peer, lane, bytes } => Some((*peer, *lane, bytes.clone())),
-            Happening::Disconnected { peer, reason } => panic!("{peer:?} is gone: {reason:?}"),
+        self.until(|event| match event {
+            NetEvent::Frame { peer, lane, bytes } => Some((*peer, *lane, bytes.clone())),
+            NetEvent::Disconnected { peer, reason } => panic!("{peer:?} is gone: {reason:?}"),
             _ => None,
         })
         .await
     }
 
     /// Collects all events for `ms` milliseconds.
-    pub(super) async fn during(&mut self, ms: u64) -> Vec<Happening> {
+    pub(super) async fn during(&mut self, ms: u64) -> Vec<NetEvent> {
         let mut all = Vec::new();
         let collect = async {
-            while let Some(happening) = self.inbox.next().await {
-                all.push(happening);
+            while let Some(event) = self.inbox.next().await {
+                all.push(event);
             }
         };
         let _elapsed = timeout(Duration::from_millis(ms), collect).await;

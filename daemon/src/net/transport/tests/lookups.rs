@@ -1,26 +1,26 @@
 //! Kademlia lookups among members query only connected peers.
 
 use super::harness::{FakeAdmission, Node, TCP, config, connect, grant_for, key};
-use crate::net::kad::Shelf;
+use crate::net::kad::BlobStore;
 use crate::net::kad::tests::MemoryBlobStore;
-use crate::net::transport::{Happening, start};
+use crate::net::transport::{NetEvent, start};
 use chinwag_dht::{BlobHash, Record, RecordKey};
 use chinwag_os::clock;
 use std::sync::Arc;
 
-async fn node(seed: u8, shelf: Arc<dyn Shelf>) -> Node {
+async fn node(seed: u8, blobs: Arc<dyn BlobStore>) -> Node {
     let admission = FakeAdmission::of(grant_for(key(seed).id()));
     let mut config = config(seed, admission.clone(), &[TCP]);
-    config.blobs = shelf;
+    config.blobs = blobs;
     let (network, mut inbox) = start(config).await.unwrap();
-    let Some(Happening::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
+    let Some(NetEvent::Listening(addresses)) = inbox.next().await else { panic!("listening comes first") };
     Node { id: key(seed).id(), network, inbox, addresses, admission }
 }
 
 /// Returns the same blob for every key.
 struct Liar;
 
-impl Shelf for Liar {
+impl BlobStore for Liar {
     fn get(&self, _key: &RecordKey) -> Option<Record> {
         Some(Record::blob(*b"a lie", key(1).id(), clock::wall()))
     }

@@ -1,7 +1,7 @@
 //! Connections through a relay, and direct ones that take over.
 
 use super::harness::*;
-use crate::net::transport::{Happening, NetworkConfig, SendError, exchange};
+use crate::net::transport::{NetEvent, NetworkConfig, SendError, exchange};
 use chinwag_base::Lane;
 use chinwag_base::limits::CIRCUITS_PER_TCP_MAX;
 use chinwag_membership::Route;
@@ -24,8 +24,8 @@ async fn triple(listen: &str) -> (Node, Node, Node) {
 async fn connect_through(a: &mut Node, b: &mut Node, relays: &[&Node]) {
     a.network.dial_through(b.id, relays.iter().map(|relay| relay.id).collect());
     for node in [a, b] {
-        let route = node.until(|happening| match happening {
-            Happening::Connected { path, .. } => Some(path.route),
+        let route = node.until(|event| match event {
+            NetEvent::Connected { path, .. } => Some(path.route),
             _ => None,
         });
         assert_eq!(route.await, Route::Relay(relays[relays.len() - 1].id));
@@ -62,7 +62,8 @@ async fn a_relay_carries_frames_and_its_end_is_reported() {
         );
         assert_eq!(relay.during(10).await, [], "the relay sees no frame");
         relay.network.shutdown().await;
-        a.until(|h| matches!(h, Happening::Disconnected { peer, .. } if *peer == b.id).then_some(())).await;
+        a.until(|event| matches!(event, NetEvent::Disconnected { peer, .. } if *peer == b.id).then_some(()))
+            .await;
     }
 }
 
@@ -75,7 +76,7 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
         fast_forward(500).await;
         a.dial(&b);
-        assert!(matches!(a.next().await, Happening::Rerouted { path, .. } if path.is_direct()));
+        assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));
         fast_forward(3_000).await;
         tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
         let closed = async {
@@ -110,7 +111,7 @@ async fn the_ends_of_a_circuit_check_each_others_grants() {
     let (mut a, mut b, relay) = triple(TCP).await;
     b.admission.evicted.lock().unwrap().push(a.id);
     a.network.dial_through(b.id, vec![relay.id]);
-    assert!(matches!(b.next().await, Happening::Refused { peer, .. } if peer == Some(a.id)));
+    assert!(matches!(b.next().await, NetEvent::Refused { peer, .. } if peer == Some(a.id)));
     assert_eq!(a.during(200).await, []);
 }
 
@@ -119,7 +120,7 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
     let (target, mut relay) = pair(QUIC).await;
     let mut outsider = RawPeer::connect(9, relay.addresses[0]).await;
     assert_eq!(outsider.negotiate("/chinwag/relay/1").await.1, None);
-    assert!(matches!(relay.next().await, Happening::Refused { .. }));
+    assert!(matches!(relay.next().await, NetEvent::Refused { .. }));
 
     let (mut target, mut relay) = (target, Node::start(3, &[TCP]).await);
     connect(&mut relay, &mut target).await;

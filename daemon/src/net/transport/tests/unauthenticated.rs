@@ -6,7 +6,7 @@ use crate::net::transport::admission::{Proof, RefusalReason};
 use crate::net::transport::base::libp2p_keypair;
 use crate::net::transport::exchange::tests::bytes_of;
 use crate::net::transport::exchange::{self, Hello};
-use crate::net::transport::{DialFailure, Happening};
+use crate::net::transport::{DialFailure, NetEvent};
 use chinwag_base::Address;
 use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{ADMISSION_MS_MAX, ADMISSIONS_MAX};
@@ -17,10 +17,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
-fn refusal(happening: &Happening) -> Option<RefusalReason> {
-    match happening {
-        Happening::Refused { why, .. } => Some(*why),
-        Happening::Connected { peer, .. } => panic!("{peer:?} must not connect"),
+fn refusal(event: &NetEvent) -> Option<RefusalReason> {
+    match event {
+        NetEvent::Refused { why, .. } => Some(*why),
+        NetEvent::Connected { peer, .. } => panic!("{peer:?} must not connect"),
         _ => None,
     }
 }
@@ -79,8 +79,8 @@ async fn a_dial_to_a_plain_libp2p_program_fails() {
     tokio::spawn(async move { while outsider.next().await.is_some() {} });
     let mut node = Node::start(1, &[]).await;
     node.network.dial(key(50).id(), vec![address]);
-    let happening = node.next().await;
-    assert!(matches!(happening, Happening::DialFailed { .. }), "{happening:?}");
+    let event = node.next().await;
+    assert!(matches!(event, NetEvent::DialFailed { .. }), "{event:?}");
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn an_unanswered_dial_times_out() {
         Address::new(Kind::Quic, quic.local_addr().unwrap()),
     ] {
         node.network.dial(key(2).id(), vec![address]);
-        let happening = node.next().await;
-        assert_eq!(happening, Happening::DialFailed { peer: key(2).id(), why: DialFailure::TimedOut });
+        let event = node.next().await;
+        assert_eq!(event, NetEvent::DialFailed { peer: key(2).id(), why: DialFailure::TimedOut });
     }
 }

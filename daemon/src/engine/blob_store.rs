@@ -1,0 +1,152 @@
+//! The [`BlobStore`] behind Kademlia: this daemon's records, and a small cache.
+//!
+//! A Kademlia lookup asks each peer once, so a get reads the disk at once, although that blocks the swarm's task. It
+//! does so at most [`KAD_READS_PER_SECOND_MAX`] times a second, and never while the database is being reopened. Other
+//! reads, and retries of failed ones, run in the background and fill the cache for the next get.
+
+use crate::engine::Command;
+use crate::net::kad::BlobStore;
+use crate::store::dht::RecordReader;
+use chinwag_base::WallTime;
+use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
+use chinwag_dht::{Ask, BlobHash, Content, Outcome, Record, RecordKey, ValidRecord};
+use chinwag_node::Reply;
+use chinwag_os::clock;
+use chinwag_os::lock;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+/// Timeout for fetching a blob from its owners.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The blobs on this daemon's disk, and those that were recently fetched from other owners.
+pub(crate) struct OverlayBlobStore {
+    reader: RecordReader,
+    /// Weak, so that a swarm doesn't keep the driver running.
+    commands: mpsc::WeakSender<Command>,
+    cache: Arc<Mutex<Cache>>,
+}
+
+struct Cache {
+    in_flight: BTreeSet<BlobHash>,
+    /// The newest last.
+    blobs: VecDeque<(BlobHash, Record)>,
+    /// The start of the current one-second window, and the blocking reads in it.
+    reads: (Instant, u32),
+}
+
+impl Cache {
+    fn get(&mut self, hash: &BlobHash, now: WallTime) -> Option<Record> {
+        self.blobs.retain(|(_, record)| record.expires.is_none_or(|end| end > now));
+        self.blobs.iter().find(|(entry, _)| entry == hash).map(|(_, record)| record.clone())
+    }
+
+    fn insert(&mut self, hash: BlobHash, record: Record) {
+        self.blobs.retain(|(entry, _)| *entry != hash);
+        self.blobs.push_back((hash, record));
+        if self.blobs.len() > KAD_FETCHED_BLOBS_MAX {
+            self.blobs.pop_front();
+        }
+    }
+
+    /// Counts a blocking read. Returns false at the limit.
+    fn allow_read(&mut self, now: Instant) -> bool {
+        let (since, count) = &mut self.reads;
+        if now.duration_since(*since) >= Duration::from_secs(1) {
+            (*since, *count) = (now, 0);
+        }
+        *count += 1;
+        *count <= KAD_READS_PER_SECOND_MAX
+    }
+
+    /// Registers a background read or a fetch. Returns false for a duplicate, and at the limit.
+    fn start_load(&mut self, hash: BlobHash) -> bool {
+        self.in_flight.len() < KAD_FETCHES_MAX && self.in_flight.insert(hash)
+    }
+}
+
+impl OverlayBlobStore {
+    pub(crate) fn new(reader: RecordReader, commands: &mpsc::Sender<Command>) -> Self {
+        let (in_flight, blobs) = (BTreeSet::new(), VecDeque::new());
+        let cache = Arc::new(Mutex::new(Cache { in_flight, blobs, reads: (Instant::now(), 0) }));
+        OverlayBlobStore { reader, commands: commands.downgrade(), cache }
+    }
+
+    /// Reads a blob into the cache on a blocking thread.
+    fn load_in_background(&self, hash: BlobHash) {
+        // Without a runtime there is no swarm that would ask again.
+        let Ok(runtime) = Handle::try_current() else { return };
+        if !lock(&self.cache).start_load(hash) {
+            return;
+        }
+        let (reader, cache) = (self.reader.clone(), self.cache.clone());
+        runtime.spawn_blocking(move || {
+            let key = RecordKey::Blob(hash);
+            let record = reader.get(&key.id()).ok().flatten().and_then(|stored| verified(stored, &key));
+            let mut cache = lock(&cache);
+            cache.in_flight.remove(&hash);
+            if let Some(record) = record {
+                cache.insert(hash, record);
+            }
+        });
+    }
+}
+
+/// The record, unless it is corrupt or has expired.
+fn verified((entry, blob): crate::store::dht::Kept, key: &RecordKey) -> Option<Record> {
+    let record = entry.to_record(blob).filter(|record| record.key == *key)?;
+    record.validate(clock::wall()).ok().map(ValidRecord::into_record)
+}
+
+impl BlobStore for OverlayBlobStore {
+    fn get(&self, key: &RecordKey) -> Option<Record> {
+        // Kademlia serves only blobs.
+        let RecordKey::Blob(hash) = key else { return None };
+        let allow_read = {
+            let mut cache = lock(&self.cache);
+            if let Some(record) = cache.get(hash, clock::wall()) {
+                return Some(record);
+            }
+            cache.allow_read(Instant::now())
+        };
+        match allow_read.then(|| self.reader.try_get(&key.id())).flatten() {
+            Some(Ok(found)) => {
+                let record = verified(found?, key)?;
+                lock(&self.cache).insert(*hash, record.clone());
+                Some(record)
+            }
+            Some(Err(_)) | None => {
+                self.load_in_background(*hash);
+                None
+            }
+        }
+    }
+
+    fn fetch(&self, hash: BlobHash) {
+        let Some(commands) = self.commands.upgrade() else { return };
+        if !lock(&self.cache).start_load(hash) {
+            return;
+        }
+        let cache = self.cache.clone();
+        tokio::spawn(async move {
+            let (reply, answer) = oneshot::channel();
+            let ask = Ask::Get { key: RecordKey::Blob(hash), quorum: None };
+            let until = clock::now() + FETCH_TIMEOUT;
+            let ask = move |request| chinwag_dht::Input::Ask { request, ask, until }.into();
+            let sent = commands.try_send(Command::Call(Box::new(ask), reply));
+            drop(commands);
+            let found = if sent.is_ok() { answer.await.ok() } else { None };
+            let mut cache = lock(&cache);
+            cache.in_flight.remove(&hash);
+            if let Some(Reply::Dht(chinwag_dht::Reply { result: Ok(Outcome::Found(Some(record))), .. })) =
+                found
+                && matches!(record.content, Content::Blob(_))
+            {
+                cache.insert(hash, record);
+            }
+        });
+    }
+}
