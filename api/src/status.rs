@@ -78,9 +78,9 @@ pub struct Status {
     /// How other networks reach it; left out if it listens on loopback only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reach: Option<Reachability>,
-    /// The open door, if it is open.
+    /// The Kademlia gateway; left out without `--open`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub door: Option<KadGatewayStatus>,
+    pub gateway: Option<KadGatewayStatus>,
     /// The socket of this API.
     pub socket: PathBuf,
     /// The data directory.
@@ -114,10 +114,10 @@ pub enum ReachKind {
     Local,
 }
 
-/// The open door, where programs that are not members use the DHT.
+/// The Kademlia gateway, where libp2p programs that are not members get blobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KadGatewayStatus {
-    /// Its libp2p peer id. The door has a key of its own, which is not the node's.
+    /// Its libp2p peer id, which differs from the node's.
     pub peer: String,
     /// Where it listens: whole multiaddrs, with the peer id at their end.
     pub addresses: Vec<String>,

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs a libp2p program of another language at an open door:
+# Runs a libp2p program of another language at a Kademlia gateway:
 #
-#     tests/interop/run.sh js|py WORK-DIR DOOR-ADDRESS OTHERS-BLOB...
+#     tests/interop/run.sh js|py WORK-DIR GATEWAY-ADDRESS BLOB...
 #
 # Installs the packages that are pinned beside the program into WORK-DIR, never into the tree. Exits with the program's
 # code, or with 77 if the language or a package is missing; the last line says which.
@@ -28,7 +28,7 @@ js() {
             missing "npm cannot install its packages: $(grep -m 1 error "$work/log")"
         cp package-lock.json "$work/installed"
     fi
-    run=(node "$work/door.mjs")
+    run=(node "$work/client.mjs")
 }
 
 py() {
@@ -39,7 +39,7 @@ py() {
             missing "pip cannot install its packages: $(tail -n 1 "$work/log")"
         cp requirements.txt "$work/installed"
     fi
-    run=("$work/venv/bin/python" door.py)
+    run=("$work/venv/bin/python" client.py)
 }
 
 # One process at a time installs the packages.

@@ -94,12 +94,12 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         false => format!("address  {}", addresses.join("  ")),
     });
     lines.extend(status.reach.iter().map(|reach| format!("reach    {}", printable(&reach.message))));
-    if let Some(door) = &status.door {
-        let addresses: Vec<_> = door.addresses.iter().map(|address| printable(address)).collect();
+    if let Some(gateway) = &status.gateway {
+        let addresses: Vec<_> = gateway.addresses.iter().map(|address| printable(address)).collect();
         lines.push(format!(
-            "door     {}  {}",
+            "gateway  {}  {}",
             addresses.join("  "),
-            text::count(door.connections, "connection")
+            text::count(gateway.connections, "connection")
         ));
     }
     lines

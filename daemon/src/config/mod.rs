@@ -195,7 +195,7 @@ impl<'de> Deserialize<'de> for Listen {
     }
 }
 
-/// Where to open a door: as [`Listen`], but with another default port, and always with an IP address, so that no door opens
+/// Where to open a gateway: as [`Listen`], but with another default port, and always with an IP address, so that no door opens
 /// on every interface by accident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Open(pub Listen);

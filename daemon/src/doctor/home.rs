@@ -69,7 +69,7 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
         findings.push(of_failure("key", &failure));
     }
     if let Err(failure) = data_dir.gateway_identity() {
-        findings.push(of_failure("door", &failure));
+        findings.push(of_failure("gateway", &failure));
     }
     match data_dir.credentials() {
         Ok(Some(credentials)) => {
@@ -290,8 +290,8 @@ mod tests {
         let chmod = |file: &str, mode| {
             fs::set_permissions(at.join(file), fs::Permissions::from_mode(mode)).unwrap();
         };
-        fs::copy(at.join("identity.key"), at.join("door.key")).unwrap();
-        for (file, check) in [("identity.key", "key"), ("root.key", "root"), ("door.key", "door")] {
+        fs::copy(at.join("identity.key"), at.join("gateway.key")).unwrap();
+        for (file, check) in [("identity.key", "key"), ("root.key", "root"), ("gateway.key", "gateway")] {
             chmod(file, 0o644);
             let finding = of(&examine_home(&at), check);
             assert_eq!(finding.verdict, Verdict::Bad, "{finding:?}");

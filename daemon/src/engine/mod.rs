@@ -85,7 +85,7 @@ pub(crate) struct Engine {
     stopped: watch::Receiver<Option<StopReason>>,
     /// The threads that write and read the disk.
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// The door for programs outside the overlay, if it is open.
+    /// The Kademlia gateway, with `--open`.
     kad_gateway: Option<kad::KadGateway>,
 }
 
@@ -162,10 +162,10 @@ impl Engine {
             Some(_) => open(data_dir, config, blobs.clone(), log.clone()).await?,
             None => {
                 if !config.open.is_empty() {
-                    let why = "this daemon belongs to no overlay yet; the door opens when it does";
+                    let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
                     reporter.tell(
                         clock::wall(),
-                        LogEvent::new(Level::Info, "door.waits").with("why", why),
+                        LogEvent::new(Level::Info, "gateway.deferred").with("why", why),
                         None,
                     );
                 }
@@ -448,8 +448,8 @@ impl Engine {
 
     /// Ends the node and returns when the store is closed.
     pub(crate) async fn stop(&self, ending: StopMode) -> StopReason {
-        if let Some(authorizer) = &self.kad_gateway {
-            authorizer.close().await;
+        if let Some(gateway) = &self.kad_gateway {
+            gateway.close().await;
         }
         let _ = self.commands.send(Command::Stop(ending)).await;
         let how = self.stopped().await;
@@ -570,7 +570,7 @@ fn node(
     )
 }
 
-/// The open door, if it is asked for.
+/// Opens the Kademlia gateway, if `--open` is set.
 async fn open(
     data_dir: &DataDir,
     config: &Config,

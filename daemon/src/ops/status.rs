@@ -76,7 +76,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         dht: Some(stats.dht),
         addresses: state.addresses(),
         reach: nat.reachability(),
-        door: engine.kad_gateway().map(|gateway| gateway.status()),
+        gateway: engine.kad_gateway().map(|gateway| gateway.status()),
         socket: state.registration().socket(),
         data: state.data_dir().path().to_owned(),
     })

@@ -10,7 +10,7 @@
 //! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
 //! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
-//! | `door.key` | the open door's Ed25519 secret, if the door was ever opened | 0600 |
+//! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
@@ -291,9 +291,9 @@ impl DataDir {
         self.write_key("identity.key", key)
     }
 
-    /// The open door's key, if the door was ever opened.
+    /// The Kademlia gateway's key, if the gateway was ever opened.
     pub(crate) fn gateway_identity(&self) -> Result<Option<Keypair>, Failure> {
-        self.read_key("door.key")
+        self.read_key("gateway.key")
     }
 
     /// Releases the lock. This process must not write to the directory afterwards.
@@ -485,12 +485,12 @@ impl DataDir {
         Ok(key)
     }
 
-    /// The open door's key, separate from the node's because strangers see it. The first call creates it from `entropy`.
+    /// The Kademlia gateway's key, separate from the node's because external clients see it. The first call creates it from `entropy`.
     ///
     /// # Errors
     /// As [`DataDir::keypair`].
     pub(crate) fn gateway_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
-        self.key("door.key", entropy)
+        self.key("gateway.key", entropy)
     }
 
     fn key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {

@@ -70,10 +70,12 @@ impl KadGateway {
     ) -> Result<Self, Failure> {
         let refusals = Refusals::new(events.clone());
         let mut swarm = swarm(keypair, ReadOnlyStore::for_external_clients(blobs, refusals.clone()))
-            .map_err(|why| Failure::new(Kind::Internal, "the open door cannot be set up").because(why))?;
+            .map_err(|why| {
+                Failure::new(Kind::Internal, "the Kademlia gateway cannot be set up").because(why)
+            })?;
         let me = *swarm.local_peer_id();
         let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
-            Failure::new(Kind::Taken, format!("the open door cannot listen on {address}"))
+            Failure::new(Kind::Taken, format!("the Kademlia gateway cannot listen on {address}"))
                 .because(error.to_string())
                 .hint("another address: --open IP:PORT (port 0: any free one)")
         })?;
@@ -84,7 +86,7 @@ impl KadGateway {
         let gateway = KadGateway { me, refusals, shared, stop, task };
         let addresses = gateway.status().addresses.join(" ");
         events.emit(
-            LogEvent::new(Level::Info, "door.opened")
+            LogEvent::new(Level::Info, "gateway.opened")
                 .with("peer", me.to_base58())
                 .with("addresses", addresses),
         );
@@ -122,7 +124,7 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
         transport,
         Duration::from_millis(HANDSHAKE_MS_MAX),
     );
-    let identify = identify::Config::new("/chinwag/door/1".to_owned(), key.public())
+    let identify = identify::Config::new("/chinwag/gateway/1".to_owned(), key.public())
         .with_agent_version(AGENT.to_owned())
         .with_cache_size(0);
     let behaviour = Behaviour {

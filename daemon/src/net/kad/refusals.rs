@@ -53,7 +53,7 @@ impl Refusals {
     pub(super) fn report(&self, client: impl ToString, reason: Reason) {
         *lock(&self.counts).entry(reason).or_default() += 1;
         // The sink limits the rate of warnings, so a client can't flood the log.
-        let event = LogEvent::new(Level::Warn, "door.refused").with("peer", client.to_string());
+        let event = LogEvent::new(Level::Warn, "gateway.refused").with("peer", client.to_string());
         self.events.emit(event.with("reason", reason.name()).with("why", reason.to_string()));
     }
 

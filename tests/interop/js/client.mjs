@@ -1,9 +1,9 @@
 // A js-libp2p client of chinwag's Kademlia gateway. It reads blobs that a member has put, and checks that its own put is
 // refused. It isn't a member, and uses only the protocol's name and the format of keys.
 //
-//     node door.mjs ADDRESS OTHERS-BLOB...
+//     node client.mjs ADDRESS BLOB...
 //
-// ADDRESS is the door's multiaddr with its peer id. The other programs' blobs are given as text and requested by hash.
+// ADDRESS is the gateway's multiaddr with its peer id. The members' blobs are given as text and requested by hash.
 // Prints one line per successful step, and exits with 1 at the first failure.
 import './node20.mjs'
 import { noise } from '@chainsafe/libp2p-noise'
@@ -18,8 +18,8 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 
 const PROTOCOL = '/chinwag/kad/1.0.0'
-// How long the door may take for one thing.
-const WITHIN_MS = 20_000
+// The timeout of each step.
+const TIMEOUT_MS = 20_000
 
 const [address, ...others] = process.argv.slice(2)
 const text = (bytes) => new TextDecoder().decode(bytes)
@@ -27,9 +27,9 @@ const bytes = (text) => new TextEncoder().encode(text)
 const hash = (value) => createHash('sha256').update(value).digest('hex')
 const key = (value) => bytes(`/chinwag/blob/${hash(value)}`)
 const same = (found, value) => found != null && Buffer.compare(found, value) === 0
-const soon = () => ({ signal: AbortSignal.timeout(WITHIN_MS) })
+const soon = () => ({ signal: AbortSignal.timeout(TIMEOUT_MS) })
 
-// What chinwag checks too: a blob proves itself, and two valid ones are the same.
+// A blob is valid if its hash matches its key, so two valid ones are equal.
 async function validate (key, value) {
   if (text(key) !== `/chinwag/blob/${hash(value)}`) {
     throw new Error('the blob has another hash than its key says')
@@ -54,16 +54,16 @@ async function start () {
     }
   })
   const connection = await node.dial(multiaddr(address), soon())
-  // Identify reports that the door supports our Kademlia protocol, which adds it to the routing table.
-  const deadline = Date.now() + WITHIN_MS
+  // Identify reports that the gateway supports our Kademlia protocol, which adds it to the routing table.
+  const deadline = Date.now() + TIMEOUT_MS
   while (node.services.dht.routingTable.size === 0) {
-    assert(Date.now() < deadline, 'the door does not come into the routing table')
+    assert(Date.now() < deadline, 'the gateway does not come into the routing table')
     await new Promise((resolve) => setTimeout(resolve, 20))
   }
-  return { node, door: connection.remotePeer }
+  return { node, gateway: connection.remotePeer }
 }
 
-// Puts as any program does. How many peers took it.
+// Returns the number of peers that acknowledged the put.
 async function put (node, key, value) {
   let taken = 0
   for await (const event of node.services.dht.put(key, value, soon())) {
@@ -72,7 +72,7 @@ async function put (node, key, value) {
   return taken
 }
 
-// Gets from the network: the own store, where a put leaves a copy, is another program's.
+// A put leaves a local copy, so gets use a second node.
 async function get (node, key) {
   for await (const event of node.services.dht.get(key, soon())) {
     if (event.name === 'VALUE') return event.value
@@ -82,7 +82,7 @@ async function get (node, key) {
 
 const writer = await start()
 const reader = await start()
-console.log(`connected to ${writer.door}, ping ${await writer.node.services.ping.ping(writer.door, soon())} ms`)
+console.log(`connected to ${writer.gateway}, ping ${await writer.node.services.ping.ping(writer.gateway, soon())} ms`)
 
 const own = bytes(`from js at ${Date.now()}`)
 assert.equal(await put(writer.node, key(own), own), 0, 'the gateway refuses a put')
@@ -90,11 +90,11 @@ assert.equal(await get(reader.node, key(own)), undefined, 'a refused blob is not
 console.log('the put was refused')
 
 for (const other of others) {
-  assert(same(await get(reader.node, key(bytes(other))), bytes(other)), "others' blobs are there")
-  console.log(`got another's: ${other}`)
+  assert(same(await get(reader.node, key(bytes(other))), bytes(other)), "a member's blob is served")
+  console.log(`got a member's blob: ${other}`)
 }
 
 await Promise.all([writer.node.stop(), reader.node.stop()])
-console.log('js-libp2p: all as it should be')
-// Whatever timers are left are not worth waiting for.
+console.log('js-libp2p: all checks passed')
+// Don't wait for the remaining timers.
 process.exit(0)
