@@ -70,6 +70,7 @@ pub mod export;
 pub mod failure;
 pub mod grants;
 pub mod history;
+pub mod human;
 pub mod index;
 pub mod json;
 pub mod lab;

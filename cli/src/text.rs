@@ -1,46 +1,15 @@
-//! Numbers, durations and tables as text.
+//! Numbers, lists and tables as text.
 
 use chinwag_api::Bytes;
 use chinwag_base::Address;
 use chinwag_base::key::printable;
-use std::time::Duration;
 
 /// An unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
 
-/// A duration: `0.4 ms`, `210 ms`, `2.9 s`, `4m12s`, `3h05m`, `2d04h`. [`time::duration`](crate::time::duration) reads
-/// all of these.
-pub(crate) fn time_ms(ms: f64) -> String {
-    let s = (ms / 1_000.0).round() as u64;
-    match ms {
-        _ if ms < 9.95 => format!("{ms:.1} ms"),
-        _ if ms < 999.5 => format!("{ms:.0} ms"),
-        _ if ms < 59_950.0 => format!("{:.1} s", ms / 1_000.0),
-        _ if s < 3_600 => format!("{}m{:02}s", s / 60, s % 60),
-        _ if s < 86_400 => format!("{}h{:02}m", s / 3_600, s / 60 % 60),
-        _ => format!("{}d{:02}h", s / 86_400, s / 3_600 % 24),
-    }
-}
-
-/// A duration, in whole milliseconds below a second.
-pub(crate) fn time(duration: Duration) -> String {
-    let ms = duration.as_secs_f64() * 1_000.0;
-    if ms < 999.5 { format!("{ms:.0} ms") } else { time_ms(ms) }
-}
-
 /// `1,204`.
 pub(crate) fn thousands(n: u64) -> String {
     indicatif::HumanCount(n).to_string()
-}
-
-/// `1.2 KiB`.
-pub(crate) fn bytes(n: f64) -> String {
-    match n {
-        _ if n < 1024.0 => format!("{n:.0} B"),
-        _ if n < 1024.0 * 1024.0 => format!("{:.1} KiB", n / 1024.0),
-        _ if n < 1024.0 * 1024.0 * 1024.0 => format!("{:.1} MiB", n / 1024.0 / 1024.0),
-        _ => format!("{:.1} GiB", n / 1024.0 / 1024.0 / 1024.0),
-    }
 }
 
 /// `1 key`, `14 keys`.
@@ -122,32 +91,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_the_precision_that_matters() {
-        for (ms, text) in [
-            (0.42, "0.4 ms"),
-            (9.96, "10 ms"),
-            (210.0, "210 ms"),
-            (999.6, "1.0 s"),
-            (2_900.0, "2.9 s"),
-            (59_949.0, "59.9 s"),
-            (59_951.0, "1m00s"),
-            (252_000.0, "4m12s"),
-            (11_100_000.0, "3h05m"),
-            (187_200_000.0, "2d04h"),
-        ] {
-            assert_eq!(time_ms(ms), text);
-        }
-        assert_eq!(time(Duration::from_micros(38_400)), "38 ms");
-        assert_eq!(time(Duration::from_millis(1_700)), "1.7 s");
-    }
-
-    #[test]
     fn numbers_are_grouped_and_nouns_agree() {
         assert_eq!(thousands(1_204), "1,204");
         assert_eq!(thousands(999), "999");
         assert_eq!(thousands(12_345_678), "12,345,678");
         assert_eq!((count(1, "key"), count(0, "key")), ("1 key".into(), "0 keys".into()));
-        assert_eq!((bytes(1_229.0), bytes(2e9)), ("1.2 KiB".into(), "1.9 GiB".into()));
         let words = |s: &str| list(&s.split_whitespace().map(String::from).collect::<Vec<_>>());
         assert_eq!(
             (words("a"), words("a b"), words("a b c")),

@@ -1,9 +1,10 @@
 //! Durations as people type them, and moments with their date.
 //!
-//! One parser reads every flag that takes a duration, and it reads all that [`text::time_ms`](crate::text::time_ms)
+//! One parser reads every flag that takes a duration, and it reads all that [`human::duration_ms`]
 //! prints. One formatter shows every moment.
 
-use crate::text::{self, UNKNOWN};
+use crate::text::UNKNOWN;
+use chinwag_api::human;
 use chinwag_base::limits::INVITE_LIFE_MAX_S;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
 use std::time::Duration;
@@ -84,7 +85,7 @@ pub(crate) fn moment_ms(unix_ms: u64) -> String {
 /// `21 Dec 02:37 (in 3d00h)`.
 pub(crate) fn moment_ahead(unix_ms: u64) -> String {
     let left = unix_ms.saturating_sub(now_unix_ms());
-    format!("{} (in {})", moment(unix_ms), text::time_ms(left as f64))
+    format!("{} (in {})", moment(unix_ms), human::duration_ms(left as f64))
 }
 
 fn shown(unix_ms: u64, now: &Zoned, with_ms: bool) -> String {
@@ -137,9 +138,9 @@ mod tests {
     #[test]
     fn every_duration_that_is_printed_can_be_typed() {
         for ms in [0.4, 9.96, 210.0, 999.6, 2_900.0, 59_951.0, 252_000.0, 11_100_000.0, 187_200_000.0, 9e11] {
-            let printed = text::time_ms(ms);
+            let printed = human::duration_ms(ms);
             let read = duration(&printed).unwrap_or_else(|e| panic!("{printed}: {e}"));
-            assert_eq!(text::time_ms(read.as_secs_f64() * 1_000.0), printed);
+            assert_eq!(human::duration_ms(read.as_secs_f64() * 1_000.0), printed);
         }
     }
 

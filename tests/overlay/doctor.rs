@@ -152,7 +152,7 @@ async fn a_clock_that_is_wrong_is_found_from_both_sides() {
     let program = ["/usr/bin/env", &preload, "FAKETIME=+2h", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
     let beta = ground.start_under(&program, "beta", &["--listen", LOOPBACK], &["--join", &token]).await;
     for (who, says) in
-        [("alpha", "beta's clock is 2 hours ahead of"), ("beta", "alpha's clock is 2 hours behind")]
+        [("alpha", "beta's clock is 2h00m ahead of"), ("beta", "alpha's clock is 2h00m behind")]
     {
         eventually(&format!("{who} finds the other's clock"), async || {
             let found = report(ground.cli(["-n", who, "doctor", "--json"]).await);

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::End;
-use crate::text::{bytes, count, list};
-use chinwag_api::{Compacted, Exit};
+use crate::text::{count, list};
+use chinwag_api::{Compacted, Exit, human};
 
 /// Write the state down now, and give back the room that the store's file does not need
 ///
@@ -22,10 +22,10 @@ impl CompactArgs {
 
 fn summary(compacted: &Compacted) -> String {
     let Compacted { before_bytes, after_bytes, log_entries, log_for } = compacted;
-    let (before, after) = (bytes(*before_bytes as f64), bytes(*after_bytes as f64));
+    let (before, after) = (human::size(*before_bytes), human::size(*after_bytes));
     let size = match before_bytes.saturating_sub(*after_bytes) {
         0 => format!("the store has {after}, and none to give back"),
-        saved => format!("the store had {before}, and has {after}: {} given back", bytes(saved as f64)),
+        saved => format!("the store had {before}, and has {after}: {} given back", human::size(saved)),
     };
     let log = match (*log_entries, log_for.as_slice()) {
         (0, _) => "; its log is empty".to_owned(),

@@ -2,7 +2,7 @@ mod offline;
 
 use super::{Context, root};
 use crate::{End, complete, text};
-use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed};
+use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -84,7 +84,7 @@ impl EvictArgs {
             "{} is out: {informed} of {} told after {}",
             printable(name),
             text::count(*connected as u64, "connected member"),
-            text::time_ms(*after_ms as f64)
+            human::duration_ms(*after_ms as f64)
         ))?;
         Ok(Exit::Yes)
     }

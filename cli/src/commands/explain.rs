@@ -1,7 +1,7 @@
 use super::{Context, members};
 use crate::text::{self, Side};
 use crate::{End, complete, output::Tone};
-use chinwag_api::{Clue, ClueKind, Exit, Explained, Member, MemberState};
+use chinwag_api::{Clue, ClueKind, Exit, Explained, Member, MemberState, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -109,8 +109,9 @@ pub(crate) fn conclusion(explained: &Explained) -> String {
             format!("{name} has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.")
         }
         _ if is_offline => {
-            let last =
-                member.heard_ms.map(|ms| format!("; it was last heard {} ago", text::time_ms(ms as f64)));
+            let last = member
+                .heard_ms
+                .map(|ms| format!("; it was last heard {} ago", human::duration_ms(ms as f64)));
             let last = last.unwrap_or_default();
             format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
         }
@@ -141,13 +142,13 @@ pub(crate) fn conclusion(explained: &Explained) -> String {
 }
 
 fn heard(member: &Member) -> String {
-    let ago = member.heard_ms.map(|ms| format!(", heard {} ago", text::time_ms(ms as f64)));
+    let ago = member.heard_ms.map(|ms| format!(", heard {} ago", human::duration_ms(ms as f64)));
     ago.unwrap_or_else(|| ", according to other members".into())
 }
 
 /// The age of the evidence: first and last, if it was seen more than once.
 fn when(clue: &Clue) -> String {
-    let (first, last) = (text::time_ms(clue.first_ms as f64), text::time_ms(clue.last_ms as f64));
+    let (first, last) = (human::duration_ms(clue.first_ms as f64), human::duration_ms(clue.last_ms as f64));
     if clue.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 
@@ -158,7 +159,7 @@ fn what(clue: &Clue) -> String {
 
 pub(crate) fn words(what: &ClueKind) -> String {
     match what {
-        ClueKind::Unanswered { rto_ms } => format!("did not answer a ping within {}", text::time_ms(*rto_ms)),
+        ClueKind::Unanswered { rto_ms } => format!("did not answer a ping within {}", human::duration_ms(*rto_ms)),
         ClueKind::Broken => "the connection broke".into(),
         ClueKind::NotReached { why } => match why.as_str() {
             "refused" => "nothing listens at its address".into(),
@@ -188,7 +189,7 @@ pub(crate) fn words(what: &ClueKind) -> String {
         }
         ClueKind::Accused { by, phi, .. } => format!("declared down by {} (φ {phi:.1})", printable(by)),
         ClueKind::GivenUp { silent_ms } => {
-            let silent = text::time_ms(*silent_ms as f64);
+            let silent = human::duration_ms(*silent_ms as f64);
             format!("declared down after {silent} of silence, because too few other members can check")
         }
         ClueKind::Voided => "this daemon did not run for a while, so earlier evidence does not count".into(),

@@ -1,8 +1,8 @@
 use super::Context;
+use crate::End;
 use crate::output::{Output, Tone};
 use crate::time::{guest_life, invite_life};
-use crate::{End, text};
-use chinwag_api::{Exit, Failure, InviteRequest, Kind};
+use chinwag_api::{Exit, Failure, InviteRequest, Kind, human};
 use chinwag_base::Role;
 use chinwag_base::key::printable;
 use chinwag_base::limits::INVITE_USES_MAX;
@@ -66,11 +66,14 @@ impl InviteArgs {
             return Ok(Exit::Yes);
         }
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
-        let life = text::time_ms(reply.expires_in_s as f64 * 1_000.0);
+        let life = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
         context.out.say(&format!(
             "Good for {uses} within {life}, as {}{}. Type this on the other machine:",
             reply.role,
-            reply.for_s.map(|s| format!(" for {}", text::time_ms(s as f64 * 1_000.0))).unwrap_or_default()
+            reply
+                .for_s
+                .map(|s| format!(" for {}", human::duration_ms(s as f64 * 1_000.0)))
+                .unwrap_or_default()
         ))?;
         context.out.line(&format!("  chinwag join {}", printable(&reply.token)))?;
         if self.qr {

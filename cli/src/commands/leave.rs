@@ -1,6 +1,6 @@
 use super::{Context, progress};
 use crate::{End, process, text};
-use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest};
+use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest, human};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use std::convert::Infallible;
@@ -67,7 +67,7 @@ fn amount(writes: u64, records: u64) -> String {
 }
 
 fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
-    let (name, took) = (printable(&reply.name), text::time(context.started.elapsed()));
+    let (name, took) = (printable(&reply.name), human::duration(context.started.elapsed()));
     context.out.done(&format!("{name} has left and ended after {took}"))?;
     if reply.lost_writes + reply.lost_records > 0 {
         context.out.say(&format!("! Not handed over: {}.", amount(reply.lost_writes, reply.lost_records)))?;

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::text::{self, Side, UNKNOWN};
 use crate::{End, output::Tone};
-use chinwag_api::{Exit, Member, MemberState, Members};
+use chinwag_api::{Exit, Member, MemberState, Members, human};
 use chinwag_base::Tag;
 use chinwag_base::key::printable;
 
@@ -65,8 +65,8 @@ const COLUMNS: [Column; 15] = [
     ("HEALTH", Side::Left, |m| printable(m.health.as_deref().unwrap_or_default()).replace('_', " ")),
     ("φ", Side::Right, |m| or_unknown(m.phi.map(|phi| format!("{phi:.1}")))),
     ("INC", Side::Right, |m| m.incarnation.to_string()),
-    ("RTT", Side::Right, |m| or_unknown(m.rtt_ms.map(text::time_ms))),
-    ("HEARD", Side::Right, |m| or_unknown(m.heard_ms.map(|ms| text::time_ms(ms as f64)))),
+    ("RTT", Side::Right, |m| or_unknown(m.rtt_ms.map(human::duration_ms))),
+    ("HEARD", Side::Right, |m| or_unknown(m.heard_ms.map(|ms| human::duration_ms(ms as f64)))),
     ("BEHIND", Side::Right, |m| or_unknown(m.behind.map(text::thousands))),
     ("DIGEST", Side::Left, |m| or_unknown(m.digest.map(|digest| format!("{digest:#}")))),
     ("VIA", Side::Left, |m| {
@@ -77,8 +77,8 @@ const COLUMNS: [Column; 15] = [
         let tags = m.tags.iter().map(|(name, value)| format!("{name}={value}"));
         printable(&tags.collect::<Vec<_>>().join(" ")).into_owned()
     }),
-    ("RTO", Side::Right, |m| or_unknown(m.rto_ms.map(text::time_ms))),
-    ("STALLS", Side::Right, |m| or_unknown(m.stall_ms.map(|ms| text::time_ms(ms as f64)))),
+    ("RTO", Side::Right, |m| or_unknown(m.rto_ms.map(human::duration_ms))),
+    ("STALLS", Side::Right, |m| or_unknown(m.stall_ms.map(|ms| human::duration_ms(ms as f64)))),
     ("ID", Side::Left, |m| m.id.to_string()),
 ];
 
@@ -188,7 +188,7 @@ pub(super) fn note(member: &Member) -> Option<String> {
             let by = if by.is_empty() { String::new() } else { format!(" by {}", text::list(&by)) };
             let left = member
                 .down_in_ms
-                .map(|ms| format!("; down in {} unless it answers", text::time_ms(ms as f64)));
+                .map(|ms| format!("; down in {} unless it answers", human::duration_ms(ms as f64)));
             Some(format!("{name} is suspected{by}{}.", left.unwrap_or_default()))
         }
         MemberState::Down if member.unverified => {

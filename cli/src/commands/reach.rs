@@ -2,7 +2,7 @@ use super::Context;
 use crate::End;
 use crate::output::Tone;
 use crate::text::{self, Side, count};
-use chinwag_api::{Exit, Hindrance, MemberState, Reach, ReachMember};
+use chinwag_api::{Exit, Hindrance, MemberState, Reach, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 
@@ -40,7 +40,7 @@ impl ReachArgs {
 }
 
 fn summary(reach: &Reach, exit: Exit) -> String {
-    let (answers, after) = (reach.answers.len(), text::time_ms(reach.after_ms));
+    let (answers, after) = (reach.answers.len(), human::duration_ms(reach.after_ms));
     let all = answers + reach.missing.len() + reach.down.len();
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {

@@ -1,6 +1,6 @@
 use super::Context;
-use crate::{End, choose, daemon, text};
-use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest};
+use crate::{End, choose, daemon};
+use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ impl RestartArgs {
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
-        let took = text::time(context.started.elapsed());
+        let took = human::duration(context.started.elapsed());
         let version = match status.version == before.version {
             true => String::new(),
             false => {

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::text::{self, Side};
 use crate::{End, time};
-use chinwag_api::{Exit, Failure, Kind, Schema};
+use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use chinwag_daemon::snapshots::{self, Snapshot};
 use serde::Serialize;
 
@@ -40,9 +40,8 @@ impl SnapshotsArgs {
             return Ok(Exit::Yes);
         }
         let snapshots = listed(&client.status().await?.data)?;
-        let row = |one: &Snapshot| {
-            vec![one.name.clone(), time::moment(one.at.unix_ms()), text::bytes(one.bytes as f64)]
-        };
+        let row =
+            |one: &Snapshot| vec![one.name.clone(), time::moment(one.at.unix_ms()), human::size(one.bytes)];
         let rows: Vec<Vec<String>> = snapshots.iter().map(row).collect();
         if !context.out.json(&Snapshots { snapshots })? {
             context.out.table(

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::{End, output::Tone, text};
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
-use chinwag_api::{Exit, InStep, Status};
+use chinwag_api::{Exit, InStep, Status, human};
 use chinwag_base::key::printable;
 
 /// Show the health of the daemon, its members, its state and its traffic
@@ -34,7 +34,7 @@ impl StatusArgs {
 
 fn lines(status: &Status, health: &str) -> Vec<String> {
     let overlay = status.overlay.as_ref().map_or("no overlay".into(), |o| format!("overlay {}", o.name));
-    let uptime = text::time_ms(status.uptime_ms as f64);
+    let uptime = human::duration_ms(status.uptime_ms as f64);
     let version = printable(&status.version);
     let protocol = status.protocol;
     let mut lines = vec![format!(
@@ -72,7 +72,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
             1 => "1 member can own records".to_owned(),
             n => format!("{} members can own records", text::thousands(n)),
         };
-        let size = text::bytes(dht.bytes as f64);
+        let size = human::size(dht.bytes);
         let mut line = format!("dht      {owners} · {} here · {size}", text::count(dht.records, "record"));
         if dht.handing_off > 0 {
             line += &format!(" · {} to compare or hand off", text::thousands(dht.handing_off));
@@ -83,8 +83,8 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     let gossip = &status.gossip;
     let mut parts = Vec::new();
     parts.extend(gossip.rounds_per_s.map(|n| format!("{n:.0} rounds/s")));
-    parts.extend(gossip.in_bytes_per_s.map(|n| format!("in {}/s", text::bytes(n))));
-    parts.extend(gossip.out_bytes_per_s.map(|n| format!("out {}/s", text::bytes(n))));
+    parts.extend(gossip.in_bytes_per_s.map(|n| format!("in {}/s", human::size(n as u64))));
+    parts.extend(gossip.out_bytes_per_s.map(|n| format!("out {}/s", human::size(n as u64))));
     parts.push(format!("queue {}/{}", gossip.queue, gossip.queue_max));
     lines.push(format!("gossip   {}", parts.join(" · ")));
 

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::called::quoted;
-use crate::{End, daemon, process, text};
-use chinwag_api::{Exit, Status, StopRequest};
+use crate::{End, daemon, process};
+use chinwag_api::{Exit, Status, StopRequest, human};
 use chinwag_base::key::printable;
 
 /// End the daemon; it stays a member of its overlay
@@ -20,7 +20,7 @@ impl StopArgs {
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
-        let took = text::time(context.started.elapsed());
+        let took = human::duration(context.started.elapsed());
         let stays = status.overlay.map(|o| format!("; it stays a member of {}", o.name)).unwrap_or_default();
         context.out.done(&format!("{} has stopped after {took}{stays}", printable(&reply.name)))?;
         context.out.say(&format!("To start it again: {up}"))?;

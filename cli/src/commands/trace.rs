@@ -1,9 +1,9 @@
 use super::Context;
 use super::write::FieldArgs;
-use crate::text::{self, Side, UNKNOWN};
+use crate::text::{Side, UNKNOWN};
 use crate::time::moment_ms;
 use crate::{End, complete};
-use chinwag_api::{Exit, Trace, TraceMember, TracePath};
+use chinwag_api::{Exit, Trace, TraceMember, TracePath, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
@@ -88,8 +88,8 @@ fn after(trace: &Trace, member: &TraceMember) -> String {
     let Some(durable) = member.durable_unix_ms else { return UNKNOWN.to_owned() };
     let ms = i128::from(durable) - i128::from(trace.written_unix_ms);
     match u64::try_from(ms) {
-        Ok(ms) => text::time(Duration::from_millis(ms)),
-        Err(_) => format!("-{}", text::time_ms(ms.unsigned_abs() as f64)),
+        Ok(ms) => human::duration(Duration::from_millis(ms)),
+        Err(_) => format!("-{}", human::duration_ms(ms.unsigned_abs() as f64)),
     }
 }
 

@@ -1,7 +1,7 @@
 use super::Context;
 use crate::time::{timeout, to_ms};
 use crate::{End, text};
-use chinwag_api::{Convergence, ConvergenceQuery, Exit};
+use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use std::time::Duration;
 
 /// Wait until all members hold the same state
@@ -31,7 +31,7 @@ impl WaitArgs {
 }
 
 fn line(reply: &Convergence) -> String {
-    let after = text::time(Duration::from_millis(reply.after_ms));
+    let after = human::duration(Duration::from_millis(reply.after_ms));
     let members = format!("{} of {}", reply.members, text::count(reply.of, "member"));
     let mut parts = vec![match reply.met {
         true => format!("converged on {members} after {after}"),

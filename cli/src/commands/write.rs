@@ -5,7 +5,7 @@ use crate::time::{now_unix_ms, timeout, to_ms, ttl};
 use crate::{End, complete, text};
 use chinwag_api::{
     Bytes, Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath,
-    Wait, WriteOp, WriteReply, WriteRequest,
+    Wait, WriteOp, WriteReply, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -216,7 +216,7 @@ fn by_state(lacking: &[ReachMember]) -> String {
 
 /// `on 3 of 3 members after 94 ms`.
 pub(crate) fn held(reply: &WriteReply) -> String {
-    let (members, took) = (text::count(reply.of, "member"), text::time_ms(reply.after_ms));
+    let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
     format!("on {} of {members} after {took}", reply.holders)
 }
 
@@ -242,7 +242,7 @@ pub(crate) fn outcome(outcome: &Outcome, operation: &Operation) -> String {
         Outcome::Disable { .. } => format!("{key} off"),
     };
     match (operation.ttl_ms, operation.ephemeral) {
-        (Some(ms), _) => format!("{said} for {}", text::time_ms(ms as f64)),
+        (Some(ms), _) => format!("{said} for {}", human::duration_ms(ms as f64)),
         (_, true) => format!("{said} while this daemon runs"),
         _ => said,
     }
@@ -259,7 +259,7 @@ pub(crate) fn shown(value: &Bytes) -> String {
     const CHARS_MAX: usize = 200;
     let text = value.to_string();
     match text.char_indices().nth(CHARS_MAX) {
-        Some((at, _)) => format!("{}…\" ({})", &text[..at], text::bytes(value.as_bytes().len() as f64)),
+        Some((at, _)) => format!("{}…\" ({})", &text[..at], human::size(value.as_bytes().len() as u64)),
         None => text,
     }
 }

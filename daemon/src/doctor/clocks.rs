@@ -3,9 +3,8 @@
 //! Members tell each other the time when they connect. Two clocks that differ do not show which one is right; with three, the
 //! majority does.
 
-use super::span;
 use crate::net::transport::ClockOffset;
-use chinwag_api::{Finding, Verdict};
+use chinwag_api::{Finding, Verdict, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;
 
@@ -27,13 +26,15 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
         let oldest = readings.iter().map(|(_, d)| d.age).max().unwrap_or_default();
         let of =
             if readings.len() == 1 { readings[0].0.clone() } else { format!("{} members", readings.len()) };
-        let message =
-            format!("within {most} ms of {of}, measured when they connected, up to {} ago", span(oldest));
+        let message = format!(
+            "within {most} ms of {of}, measured when they connected, up to {} ago",
+            human::duration(oldest)
+        );
         return Finding::good("clock", message);
     };
     let differences: Vec<ClockOffset> = readings.iter().map(|(_, difference)| *difference).collect();
     let (message, machine) = if is_ours_off(&differences) {
-        let by = span(Duration::from_millis(worst.ahead_ms.unsigned_abs()));
+        let by = human::duration(Duration::from_millis(worst.ahead_ms.unsigned_abs()));
         let way = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
         (
             format!("this machine's clock is {by} {way} those of all {} other members", off.len()),
@@ -75,7 +76,7 @@ fn is_off(difference: &ClockOffset) -> bool {
 }
 
 fn amount(difference: &ClockOffset) -> String {
-    let by = span(Duration::from_millis(difference.ahead_ms.unsigned_abs()));
+    let by = human::duration(Duration::from_millis(difference.ahead_ms.unsigned_abs()));
     format!("{by} {} this one", if difference.ahead_ms > 0 { "ahead of" } else { "behind" })
 }
 
@@ -109,7 +110,7 @@ mod tests {
                 &[("beta", 7_200_000, Some(3))][..],
                 Verdict::Bad,
                 format!(
-                    "beta's clock is 2 hours ahead of this one; one of the two is wrong | {ntp} the machine that is wrong"
+                    "beta's clock is 2h00m ahead of this one; one of the two is wrong | {ntp} the machine that is wrong"
                 ),
             ),
             (
@@ -135,7 +136,7 @@ mod tests {
                 ],
                 Verdict::Bad,
                 format!(
-                    "gamma's clock is 2 hours ahead of this one, beta's clock is 2.0 s behind this one; 2 other members agree with it | {ntp} gamma"
+                    "gamma's clock is 2h00m ahead of this one, beta's clock is 2.0 s behind this one; 2 other members agree with it | {ntp} gamma"
                 ),
             ),
         ] {

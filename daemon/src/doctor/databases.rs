@@ -1,7 +1,6 @@
 //! The databases of a data directory: their access rights and their sizes.
 
-use super::size;
-use chinwag_api::Finding;
+use chinwag_api::{Finding, human};
 use chinwag_base::limits::{BLOB_STORE_BYTES_MAX, STATE_BYTES_MAX};
 use chinwag_os::fs::Access;
 use std::fs;
@@ -78,10 +77,10 @@ impl Database {
     }
 
     fn judge(&self, bytes: u64) -> Finding {
-        let message = format!("{} has {}", self.file, size(bytes));
+        let message = format!("{} has {}", self.file, human::size(bytes));
         match &self.room {
             Some(room) if bytes > room.bytes as u64 / 2 => {
-                let message = format!("{message}; at {} {}", size(room.bytes as u64), room.beyond);
+                let message = format!("{message}; at {} {}", human::size(room.bytes as u64), room.beyond);
                 Finding::warning(self.check, message, room.less)
             }
             _ => Finding::good(self.check, message),

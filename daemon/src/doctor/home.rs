@@ -1,9 +1,9 @@
 //! A data directory: its disk, its keys, its papers, its store.
 
-use super::{databases, size, span};
+use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::store::data_dir::{Credentials, DataDir};
-use chinwag_api::{Failure, Finding};
+use chinwag_api::{Failure, Finding, human};
 use chinwag_base::{NodeId, OverlayId};
 use chinwag_os::User;
 use chinwag_os::fs::{Access, free_bytes, private_options};
@@ -139,7 +139,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
     let room = "free space on the disk, or move the data directory to another one";
     match free_bytes(dir) {
         Ok(free) => {
-            let message = format!("{} free", size(free));
+            let message = format!("{} free", human::size(free));
             findings.push(match free {
                 _ if free < FREE_BYTES_BAD => {
                     Finding::bad("space", format!("{message}: writes will be refused"), room)
@@ -154,15 +154,17 @@ fn disk(dir: &Path) -> Vec<Finding> {
     }
     findings.push(match fsync_median(dir) {
         Ok(median) if median > FSYNC_SLOW => {
-            let message =
-                format!("it takes {} to make 4 KiB durable, and every write waits for that", span(median));
+            let message = format!(
+                "it takes {} to make 4 KiB durable, and every write waits for that",
+                human::duration(median)
+            );
             Finding::warning(
                 "disk",
                 message,
                 "stop what keeps the disk busy, or use a faster one: --data DIR",
             )
         }
-        Ok(median) => Finding::good("disk", format!("4 KiB are durable within {}", span(median))),
+        Ok(median) => Finding::good("disk", format!("4 KiB are durable within {}", human::duration(median))),
         Err(error) => {
             let message = format!("{} cannot be written: {error}", dir.display());
             let hint = match error.kind() {

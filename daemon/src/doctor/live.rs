@@ -1,6 +1,6 @@
 //! A running daemon: its listeners, its connections, its network, its clock.
 
-use super::{clocks, quic, span};
+use super::{clocks, quic};
 use crate::engine;
 use crate::engine::gauges::Gauges;
 use crate::engine::health;
@@ -9,7 +9,7 @@ use crate::net::nat::Report;
 use crate::ops::join::format_sockets;
 use crate::ops::members::{OFFLINE, isolation_problem};
 use crate::ops::status::NodeStats;
-use chinwag_api::{Failure, Finding, Problem, Verdict};
+use chinwag_api::{Failure, Finding, Problem, Verdict, human};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{Address, NodeId, tag};
@@ -297,7 +297,10 @@ async fn udp(others: &[Other], gauges: &Gauges) -> Vec<Finding> {
     }
     if let Some((.., slowest)) = reached.iter().max_by_key(|(.., took)| *took) {
         let names = reached.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
-        findings.insert(0, Finding::good("udp", format!("{names} answered within {}", span(*slowest))));
+        findings.insert(
+            0,
+            Finding::good("udp", format!("{names} answered within {}", human::duration(*slowest))),
+        );
     }
     findings.extend(large_packets(&reached).await);
     findings

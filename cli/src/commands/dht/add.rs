@@ -5,7 +5,7 @@ use crate::commands::progress;
 use crate::time::{self, timeout, to_ms};
 use crate::{End, input, text};
 use chinwag_api::client::file;
-use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind};
+use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -58,9 +58,9 @@ impl AddArgs {
         context.out.say(&format!(
             "{}: {} in {} after {} · {until}",
             if name == "-" { "standard input".into() } else { printable(&name) },
-            text::bytes(added.bytes as f64),
+            human::size(added.bytes),
             text::count(added.chunks, "chunk"),
-            text::time_ms(added.took_ms)
+            human::duration_ms(added.took_ms)
         ))?;
         if context.out.is_terminal() {
             let file = self.file.file_name().filter(|file| *file != "-").unwrap_or("FILE".as_ref());

@@ -6,7 +6,7 @@ use crate::output::Output;
 use crate::time::{timeout, to_ms};
 use crate::{End, text};
 use chinwag_api::client::file;
-use chinwag_api::{BlobHash, Client, DhtGot, Exit, Failure, Kind};
+use chinwag_api::{BlobHash, Client, DhtGot, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use destination::Destination;
 use indicatif::ProgressBar;
@@ -64,7 +64,7 @@ impl CatArgs {
             return Ok(Exit::Interrupted);
         };
         context.out.json(&got)?;
-        let (len, took) = (text::bytes(got.bytes as f64), text::time_ms(got.took_ms));
+        let (len, took) = (human::size(got.bytes), human::duration_ms(got.took_ms));
         context.out.say(&format!("{}: {len} after {took}", printable(&path.to_string_lossy())))?;
         Ok(Exit::Yes)
     }

@@ -3,7 +3,7 @@ use crate::commands::Context;
 use crate::output::Tone;
 use crate::time::{timeout, to_ms};
 use crate::{End, text};
-use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind};
+use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ impl FindArgs {
 fn summary(target: &str, found: &DhtFound) -> String {
     let holds = found.asked.iter().filter(|asked| asked.verdict.holds());
     let names: Vec<String> = holds.map(|asked| printable(&asked.name).into_owned()).collect();
-    let (target, took) = (printable(target), text::time_ms(found.took_ms));
+    let (target, took) = (printable(target), human::duration_ms(found.took_ms));
     match names.is_empty() {
         true => format!(
             "none of {} holds {target} · after {took}",

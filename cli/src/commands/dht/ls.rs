@@ -2,7 +2,7 @@ use crate::End;
 use crate::commands::Context;
 use crate::text::{self, Side};
 use crate::time;
-use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit};
+use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit, human};
 use chinwag_base::key::printable;
 
 /// List the records on this daemon
@@ -73,7 +73,7 @@ fn row(row: &DhtRow) -> Vec<String> {
     let name = row.key.as_deref().map(|key| printable(key).into_owned());
     vec![
         row.kind.to_string(),
-        text::bytes(row.bytes as f64),
+        human::size(row.bytes),
         row.rank.map_or_else(|| "stray".into(), |rank| rank.to_string()),
         match row.expires_unix_ms {
             Some(expires) => time::moment(expires),

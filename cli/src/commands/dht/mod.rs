@@ -12,7 +12,7 @@ mod trace;
 use super::Context;
 use super::write::or_try;
 use crate::{End, text, time};
-use chinwag_api::{DhtWritten, Exit, Failure};
+use chinwag_api::{DhtWritten, Exit, Failure, human};
 use std::time::Duration;
 
 /// Put, get and find large or many records, and files of any size
@@ -57,7 +57,7 @@ fn written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit
         return Ok(Exit::Yes);
     }
     let until = reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::moment(at)));
-    let (owners, took) = (text::count(reply.owners, "owner"), text::time_ms(reply.took_ms));
+    let (owners, took) = (text::count(reply.owners, "owner"), human::duration_ms(reply.took_ms));
     context.out.line(&format!("{what} · on {} of {owners} after {took}{until}", reply.holders))?;
     for line in trace::lines(&reply.trace) {
         context.out.say(&line)?;

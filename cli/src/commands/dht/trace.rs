@@ -1,7 +1,7 @@
 //! The members that a request asked, each with a bar of the time that it took.
 
 use crate::text::{self, Side, UNKNOWN};
-use chinwag_api::DhtAsked;
+use chinwag_api::{DhtAsked, human};
 use chinwag_base::key::printable;
 
 /// Columns of the time line.
@@ -44,7 +44,7 @@ pub(super) fn lines(asked: &[DhtAsked]) -> Vec<String> {
 
 /// `85 µs`, `1.2 ms`.
 fn rtt(us: u64) -> String {
-    if us < 950 { format!("{us} µs") } else { text::time_ms(us as f64 / 1_000.0) }
+    if us < 950 { format!("{us} µs") } else { human::duration_ms(us as f64 / 1_000.0) }
 }
 
 /// `   ├─────●` from the request to the answer; without an answer the bar has no end.

@@ -2,7 +2,7 @@
 
 use crate::commands::Context;
 use crate::{End, text, time};
-use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member};
+use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) async fn evict(
     let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= time::to_ms(offline_for));
     let due: Vec<&Member> = members.iter().filter(is_due).collect();
     if due.is_empty() {
-        context.out.say(&format!("no member has been offline for {}", text::time(offline_for)))?;
+        context.out.say(&format!("no member has been offline for {}", human::duration(offline_for)))?;
         return Ok(Exit::Yes);
     }
     if !members.iter().any(|member| !member.is_self && member.offline_ms.is_none()) {
@@ -27,7 +27,7 @@ pub(super) async fn evict(
         return Err(failure.into());
     }
     for member in &due {
-        let time = text::time_ms(member.offline_ms.unwrap_or_default() as f64);
+        let time = human::duration_ms(member.offline_ms.unwrap_or_default() as f64);
         context.out.say(&format!("{} has been offline for {time}", printable(&member.name)))?;
     }
     if !yes && !dry_run {

@@ -9,7 +9,7 @@ use crate::output::Tone;
 use crate::{End, text};
 use chinwag_api::{
     CellQuery, Client, Content, Count, DhtCellQuery, DhtOp, DhtWrite, Exit, Failure, Kind, Member,
-    MemberState, Outcome, Schema, WriteOp, WriteRequest,
+    MemberState, Outcome, Schema, WriteOp, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use serde::Serialize;
@@ -170,11 +170,12 @@ impl Check<'_> {
                 (true, true) => out.paint(Tone::Warning, "!"),
                 (true, false) => out.paint(Tone::Good, "✓"),
             };
-            let budget = budget_ms.map(text::time_ms).map_or_else(String::new, |budget| match over_budget {
-                true => out.paint(Tone::Warning, &format!("  OVER ITS BUDGET of {budget}")),
-                false => format!("  (budget {budget})"),
-            });
-            out.line(&format!("{mark} {what:<58} {:>8}{budget}", text::time_ms(took_ms)))?;
+            let budget =
+                budget_ms.map(human::duration_ms).map_or_else(String::new, |budget| match over_budget {
+                    true => out.paint(Tone::Warning, &format!("  OVER ITS BUDGET of {budget}")),
+                    false => format!("  (budget {budget})"),
+                });
+            out.line(&format!("{mark} {what:<58} {:>8}{budget}", human::duration_ms(took_ms)))?;
             for why in &because {
                 out.line(&format!("    {}", printable(why)))?;
             }

@@ -13,9 +13,9 @@ use super::Context;
 use crate::output::Tone;
 use crate::process::Stop;
 use crate::web::Server;
-use crate::{End, daemon, text};
+use crate::{End, daemon};
 use child::{Child, Log};
-use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json};
+use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
 use futures::future::try_join_all;
@@ -184,7 +184,7 @@ impl Lab {
             let child = &mut self.children[number];
             child.wait_until_up(&self.ground.runtime, STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
             let took = child.wait_until_joined(STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
-            let note = format!("joined {through} in {}", text::time(took));
+            let note = format!("joined {through} in {}", human::duration(took));
             tell(context, &self.children[number], &note)?;
         }
         Ok(())
@@ -238,9 +238,10 @@ impl Lab {
             2 => "both".to_owned(),
             n => format!("all {}", word(n)),
         };
-        context
-            .out
-            .done(&format!("{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.", text::time(after)))?;
+        context.out.done(&format!(
+            "{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.",
+            human::duration(after)
+        ))?;
         let (first, last) = (self.children[0].name(), self.children[self.count - 1].name());
         match reply.url {
             Some(url) => {

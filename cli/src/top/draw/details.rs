@@ -7,7 +7,7 @@ use crate::commands::{conclusion, evidence_words, summary};
 use crate::text::{self, count, list, thousands};
 use crate::top::ask::Detail;
 use crate::top::model::{Model, short};
-use chinwag_api::{Cell, ClueKind, Content, Explained, MemberState, Reach};
+use chinwag_api::{Cell, ClueKind, Content, Explained, MemberState, Reach, human};
 use chinwag_base::MarkKind;
 use chinwag_base::key::printable;
 use ratatui::style::{Modifier, Style};
@@ -186,7 +186,7 @@ pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize)
     let mut line = format!(
         "{} of {all} answered within {}. A row listens, a column speaks.",
         answers.len(),
-        text::time_ms(*after_ms)
+        human::duration_ms(*after_ms)
     );
     if !down.is_empty() {
         line += &format!(" Not called, because offline: {}.", names(down));

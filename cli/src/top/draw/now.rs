@@ -2,10 +2,10 @@
 
 use super::pen::{BOLD, FAINT, Pen, cut};
 use crate::commands::{place, what};
-use crate::text::{self, UNKNOWN, count, list, thousands};
+use crate::text::{UNKNOWN, count, list, thousands};
 use crate::top::model::{Model, Row, short};
 use crate::top::timeline::{Incident, SPAN_S};
-use chinwag_api::{LatestWrite, What};
+use chinwag_api::{LatestWrite, What, human};
 use chinwag_base::{Mark, MarkKind};
 use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
@@ -201,7 +201,7 @@ fn member(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, row: &R
     if row.member.is_self || model.past().is_some() {
         return;
     }
-    let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), text::time_ms);
+    let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), human::duration_ms);
     if columns.heard > 0 {
         pen.put_right(columns.heard_x(), y, columns.heard, time(row.member.heard_ms.map(|ms| ms as f64)));
     }
@@ -278,7 +278,7 @@ fn lists(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
         let until = incident.until.unwrap_or(end + 1);
         let lasted = match until - incident.from {
             seconds @ 0..60 => format!("{seconds} s"),
-            seconds => text::time_ms(seconds as f64 * 1_000.0),
+            seconds => human::duration_ms(seconds as f64 * 1_000.0),
         };
         let style = if incident.until.is_none() { pen.palette.word(incident.kind) } else { Style::new() };
         let text = Span::styled(happened(model, incident), style);
@@ -361,7 +361,7 @@ fn change(write: &LatestWrite) -> Vec<Span<'static>> {
 /// How many members have a write, or which one lacks it.
 fn spread(write: &LatestWrite) -> String {
     match (&write.lacked_by[..], write.after_ms) {
-        (_, Some(ms)) => format!("on {} after {}", thousands(write.on), text::time_ms(ms as f64)),
+        (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),
         ([], None) => format!("on {} of {}", thousands(write.on), thousands(write.of)),
         ([one], None) => format!("missing on {}", short(one)),
         (_, None) => format!("missing on {}", count(write.of.saturating_sub(write.on), "member")),

@@ -9,8 +9,8 @@
 //! | `"from":["ada","cleo"]` | `from=ada,cleo` |
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
 
-use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
+use chinwag_api::{NodeEvent, human};
 use chinwag_base::key::printable;
 use jiff::{Timestamp, Zoned};
 use serde_json::Value;
@@ -74,18 +74,9 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`, `3h05m`, `2d04h`.
+/// Formats a duration as one word: `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`.
 fn duration(ms: f64) -> String {
-    let s = (ms / 1_000.0).round() as u64;
-    match ms {
-        _ if ms > 0.0 && ms < 0.95 => format!("{ms:.1}ms"),
-        _ if ms < 999.5 => format!("{ms:.0}ms"),
-        _ if ms < 9_950.0 => format!("{:.1}s", ms / 1_000.0),
-        _ if s < 60 => format!("{s}s"),
-        _ if s < 3_600 => format!("{}m{:02}s", s / 60, s % 60),
-        _ if s < 86_400 => format!("{}h{:02}m", s / 3_600, s / 60 % 60),
-        _ => format!("{}d{:02}h", s / 86_400, s / 3_600 % 24),
-    }
+    human::duration_ms(ms).replace(".0 ", "").replace(' ', "")
 }
 
 /// In the time zone of `now`, or else in UTC.

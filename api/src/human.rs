@@ -1,0 +1,65 @@
+//! Sizes and durations as text, for the CLI's output and the daemon's messages.
+
+use std::time::Duration;
+
+/// Formats a duration as [`duration_ms`] does, but whole milliseconds without a decimal.
+pub fn duration(duration: Duration) -> String {
+    match duration.as_millis() {
+        ms @ ..10 if duration.subsec_nanos().is_multiple_of(1_000_000) => format!("{ms} ms"),
+        _ => duration_ms(duration.as_secs_f64() * 1_000.0),
+    }
+}
+
+/// Formats milliseconds: `0.4 ms`, `210 ms`, `2.9 s`, `4m12s`, `3h05m`, `2d04h`. The CLI's flags accept all these forms.
+pub fn duration_ms(ms: f64) -> String {
+    let s = (ms / 1_000.0).round() as u64;
+    match ms {
+        _ if ms < 9.95 => format!("{ms:.1} ms"),
+        _ if ms < 999.5 => format!("{ms:.0} ms"),
+        _ if ms < 59_950.0 => format!("{:.1} s", ms / 1_000.0),
+        _ if s < 3_600 => format!("{}m{:02}s", s / 60, s % 60),
+        _ if s < 86_400 => format!("{}h{:02}m", s / 3_600, s / 60 % 60),
+        _ => format!("{}d{:02}h", s / 86_400, s / 3_600 % 24),
+    }
+}
+
+/// Formats a size in binary units: `512 B`, `1.2 KiB`, `51.0 GiB`.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
+    if bytes < 1024 {
+        return format!("{bytes} B");
+    }
+    let power = (bytes.ilog(1024) as usize).min(UNITS.len());
+    format!("{:.1} {}", bytes as f64 / 1024_f64.powi(power as i32), UNITS[power - 1])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_round_to_the_next_unit() {
+        for (ms, text) in [
+            (0.42, "0.4 ms"),
+            (9.96, "10 ms"),
+            (210.0, "210 ms"),
+            (999.6, "1.0 s"),
+            (2_900.0, "2.9 s"),
+            (59_949.0, "59.9 s"),
+            (59_951.0, "1m00s"),
+            (252_000.0, "4m12s"),
+            (11_100_000.0, "3h05m"),
+            (187_200_000.0, "2d04h"),
+        ] {
+            assert_eq!(duration_ms(ms), text);
+        }
+        let durations = [300, 2_000, 38_400].map(Duration::from_micros).map(duration);
+        assert_eq!(durations, ["0.3 ms", "2 ms", "38 ms"]);
+    }
+
+    #[test]
+    fn sizes_use_binary_units() {
+        let sizes = [0, 1_023, 1_229, 3_355_443, 2_000_000_000, 1 << 50].map(size);
+        assert_eq!(sizes, ["0 B", "1023 B", "1.2 KiB", "3.2 MiB", "1.9 GiB", "1024.0 TiB"]);
+    }
+}
