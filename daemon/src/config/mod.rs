@@ -6,7 +6,6 @@
 
 pub(crate) mod amount;
 
-use crate::config::amount;
 use crate::store::data_dir::{self, DataDir};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, text_file};

@@ -27,8 +27,8 @@ pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("name another one: --data DIR"));
     }
-    let examined = storage::examine(&DataDir::read_only(dir).store_path())?;
-    let kept = records::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
+    let examined = state::examine(&DataDir::read_only(dir).store_path())?;
+    let kept = dht::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
     let live = Finding::unknown("live", "no daemon runs on it, so there is no memory to compare it with");
     Ok(match examined {
         None => {

@@ -178,7 +178,7 @@ impl Watcher {
     /// Reads the next cells after the key `after`, up to the memory limit of one client.
     async fn page(&self, after: Option<String>) -> Option<Page> {
         let engine = self.api.state.engine().await.ok()?;
-        let (pattern, budget) = (self.pattern.clone(), self.api.state.budget().clone());
+        let (pattern, budget) = (self.pattern.clone(), self.api.responses.clone());
         let page = engine.query(move |node, reporter, _| {
             let mut page = Page { cells: Vec::new(), last: after.clone(), is_last: false };
             let (mut bytes, mut values) = (0, 0);

@@ -45,7 +45,7 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
 fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> Clue {
     let ago = |moment: Moment| now.since(moment).as_millis() as u64;
     let what = match &entry.evidence {
-        Evidence::EngineError { rto } => ClueKind::EngineError { rto_ms: rto.as_secs_f64() * 1_000.0 },
+        Evidence::Unanswered { rto } => ClueKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
         Evidence::Broken => ClueKind::Broken,
         Evidence::NotReached(why) => ClueKind::NotReached {
             why: match why {

@@ -4,7 +4,7 @@ use super::key::parse_field;
 use crate::engine::State;
 use crate::events::Reporter;
 use crate::events::names::in_command;
-use crate::events::observe::arrival;
+use crate::events::reporter::arrival;
 use crate::store::convert::dot_text;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
 use chinwag_base::NodeId;

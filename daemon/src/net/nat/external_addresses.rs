@@ -136,12 +136,12 @@ impl ExternalAddresses {
         self.observations.values().map(|(at, _)| *at).filter(move |at| !is_own(at))
     }
 
-    pub(super) fn quic_port(&self, is_v4: bool) -> Option<u16> {
+    pub(crate) fn quic_port(&self, is_v4: bool) -> Option<u16> {
         let is_quic = |own: &&Address| own.transport == Transport::Quic && own.socket.is_ipv4() == is_v4;
         self.listening.iter().find(is_quic).map(|own| own.socket.port())
     }
 
-    pub(super) fn listening(&self) -> &[Address] {
+    pub(crate) fn listening(&self) -> &[Address] {
         &self.listening
     }
 

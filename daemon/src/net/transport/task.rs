@@ -131,7 +131,7 @@ impl Task {
                     self.move_due = None;
                     self.swarm.behaviour_mut().lanes.report_move();
                 }
-                _ = heartbeat.tick() => progress.start(TASK_STUCK_MS),
+                _ = heartbeat.tick() => progress.begin(TASK_STUCK_MS),
                 () = events.closed() => break None,
             }
         };

@@ -1,6 +1,7 @@
 //! A redb database in a file: opened with care, never deleted, and judged when it fails.
 
-use crate::store::data_dir::{open_private, other_format};
+use crate::store::data_dir::other_format;
+use chinwag_os::fs::open_private;
 use chinwag_api::{Failure, Kind};
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
