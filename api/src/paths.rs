@@ -1,9 +1,9 @@
 //! The API's paths, and the escaping of what stands in them.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 /// `GET`: [`Index`](crate::Index).
 pub const ROOT: &str = "/";
@@ -118,34 +118,18 @@ fn names_below(base: &str, path: &str) -> Option<(String, Vec<String>)> {
 
 /// Percent-encodes all but RFC 3986's unreserved characters.
 pub fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(byte as char);
-        } else {
-            write!(escaped, "%{byte:02X}").expect("a String takes all that is written");
-        }
-    }
-    escaped
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Undoes [`escape`]. `None` for a broken escape or for what is not UTF-8.
 pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
-    if !text.contains('%') {
-        return Some(Cow::Borrowed(text));
+    // The crate keeps a malformed escape as it is, which would give a key two spellings.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let mut digit = || (rest.next()? as char).to_digit(16);
-                (digit()? * 16 + digit()?) as u8
-            }
-            plain => plain,
-        });
-    }
-    String::from_utf8(bytes).ok().map(Cow::Owned)
+    percent_decode_str(text).decode_utf8().ok()
 }
 
 /// These fields as a query, with its question mark; nothing if none has a value. A flag that is set is its name alone.

@@ -1,5 +1,6 @@
 //! Ids and digests as text: two lower-case hexadecimal digits for each byte.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Display};
@@ -12,23 +13,24 @@ pub struct HexError {
     digits: usize,
 }
 
-/// Writes these bytes.
-pub fn write(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+/// Encodes bytes as lower-case hexadecimal digits.
+pub fn encode(bytes: &[u8]) -> String {
+    HEXLOWER_PERMISSIVE.encode(bytes)
 }
 
-/// The bytes that the digits stand for. Capital letters are accepted, because people paste them.
+/// Decodes hexadecimal digits. Capital letters are accepted, because people paste them.
+pub fn decode(text: &str) -> Option<Vec<u8>> {
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
+}
+
+/// Writes bytes as [`encode`] does.
+pub fn write(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
+    HEXLOWER_PERMISSIVE.encode_write(bytes, f)
+}
+
+/// Decodes exactly `N` bytes.
 pub(crate) fn parse<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
-    let error = HexError { digits: 2 * N };
-    if text.len() != 2 * N {
-        return Err(error);
-    }
-    let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().as_chunks::<2>().0) {
-        let digit = |digit: u8| char::from(digit).to_digit(16).ok_or_else(|| error.clone());
-        *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
-    }
-    Ok(bytes)
+    decode(text).and_then(|bytes| bytes.try_into().ok()).ok_or(HexError { digits: 2 * N })
 }
 
 /// Writes a value as text where people read the format, such as JSON, and otherwise as its plain content.

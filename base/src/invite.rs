@@ -19,6 +19,7 @@ use crate::identity::{NodeId, OverlayId};
 use crate::limits::ADDRESSES_MAX;
 use crate::name::OverlayName;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use data_encoding::{Encoding, Specification};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -299,37 +300,18 @@ pub(crate) fn checksum(name: &str, text: &str) -> String {
     (0..CHECKSUM_CHARS).map(|i| ALPHABET[(sum >> (5 * i) & 31) as usize] as char).collect()
 }
 
+/// Crockford's base32 without padding. Trailing bits must be zero, or two texts would mean one token.
+fn crockford() -> Encoding {
+    let symbols = ALPHABET.iter().copied().map(char::from).collect();
+    Specification { symbols, ..Specification::new() }.encoding().expect("32 distinct ASCII symbols")
+}
+
 pub(crate) fn base32(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 8 / 5 + 1);
-    let (mut buffer, mut bits) = (0u32, 0u32);
-    for byte in bytes {
-        buffer = buffer << 8 | u32::from(*byte);
-        bits += 8;
-        while bits >= 5 {
-            bits -= 5;
-            text.push(ALPHABET[(buffer >> bits & 31) as usize] as char);
-        }
-    }
-    if bits > 0 {
-        text.push(ALPHABET[(buffer << (5 - bits) & 31) as usize] as char);
-    }
-    text
+    crockford().encode(bytes)
 }
 
 pub(crate) fn unbase32(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len() * 5 / 8);
-    let (mut buffer, mut bits) = (0u32, 0u32);
-    for c in text.bytes() {
-        let digit = ALPHABET.iter().position(|a| *a == c)?;
-        buffer = buffer << 5 | digit as u32;
-        bits += 5;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push((buffer >> bits) as u8);
-        }
-    }
-    // What is left over is padding and must be zero, or two texts would mean one token.
-    (buffer & ((1 << bits) - 1) == 0 && bits < 5).then_some(bytes)
+    crockford().decode(text.as_bytes()).ok()
 }
 
 #[cfg(test)]

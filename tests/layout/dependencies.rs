@@ -24,12 +24,13 @@ const ARROWS: [(&str, &[&str]); 14] = [
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses entropy except
 /// through calls that the source rules forbid.
-const PURE_DEPENDENCIES: [&str; 12] = [
+const PURE_DEPENDENCIES: [&str; 13] = [
     "base64",
     "bincode",
     "blake3",
     "bs58",
     "crc32fast",
+    "data-encoding",
     "ed25519-dalek",
     "rand",
     "rand_chacha",

@@ -30,7 +30,7 @@
 use crate::store::state::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::codec;
-use chinwag_base::{Grant, Keypair, Name, NodeId, OverlayId, OverlayName, Role, RootCode};
+use chinwag_base::{Grant, Keypair, Name, NodeId, OverlayId, OverlayName, Role, RootCode, hex};
 use chinwag_os::fs::{Access, create_private_dir, create_private_dir_all, open_private, replace, sync_dir};
 use chinwag_os::lock;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ impl Credentials {
             name: self.name.clone(),
             id: self.overlay().to_string(),
             role: self.grant.role(),
-            grant: hex(&codec::encode(&self.grant)),
+            grant: hex::encode(&codec::encode(&self.grant)),
         };
         toml::to_string(&file).expect("strings encode, because TOML has them")
     }
@@ -105,7 +105,7 @@ impl Credentials {
     /// Parses the text of `overlay.toml`. The error describes the damage.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let file: PapersFile = toml::from_str(text).map_err(|e| e.message().to_owned())?;
-        let bytes = unhex(&file.grant).ok_or("the grant is not hexadecimal")?;
+        let bytes = hex::decode(&file.grant).ok_or("the grant is not hexadecimal")?;
         let grant: Grant = codec::decode::<{ PAPERS_BYTES_MAX as usize }, _>(&bytes)
             .map_err(|e| format!("the grant: {e}"))?;
         if grant.overlay().to_string() != file.id {
@@ -639,7 +639,7 @@ impl DataDir {
             .hint(access.restrict_command(&path)));
         }
         let secret =
-            unhex(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
+            hex::decode(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
                 Failure::new(Kind::Storage, format!("{} is not a key", path.display()))
                     .because("a key file holds 64 hexadecimal digits")
                     .hint("restore it from a backup; with a new key this node is a new member")
@@ -648,7 +648,7 @@ impl DataDir {
     }
 
     fn write_key(&self, file: &str, key: &Keypair) -> Result<(), Failure> {
-        self.write(file, format!("{}\n", hex(&key.secret())).as_bytes())
+        self.write(file, format!("{}\n", hex::encode(&key.secret())).as_bytes())
     }
 
     fn write(&self, file: &str, bytes: &[u8]) -> Result<(), Failure> {
@@ -684,22 +684,6 @@ fn read_small(path: &Path) -> Result<Option<String>, Failure> {
         return Err(unreadable(format!("the file is larger than {PAPERS_BYTES_MAX} bytes")));
     }
     Ok(Some(text))
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|n| char::from_digit(n.into(), 16))
-        .collect()
-}
-
-pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
-    // `from_str_radix` also accepts a sign.
-    if !text.bytes().all(|b| b.is_ascii_hexdigit()) || !text.len().is_multiple_of(2) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|i| u8::from_str_radix(&text[i..i + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ impl Service {
     /// The service name of an overlay: a one-way hash of its id.
     pub(crate) fn of(overlay: OverlayId) -> Self {
         let fingerprint = Digest::of("chinwag lan 1", overlay.as_bytes()).to_bytes();
-        let name = format!("_p2p-{}._udp.local", crate::store::data_dir::hex(&fingerprint));
+        let name = format!("_p2p-{}._udp.local", chinwag_base::hex::encode(&fingerprint));
         Service(Name::new_unchecked(&name).into_owned())
     }
 

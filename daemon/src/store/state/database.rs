@@ -1,8 +1,8 @@
 //! A redb database in a file: opened with care, never deleted, and judged when it fails.
 
 use crate::store::data_dir::other_format;
-use chinwag_os::fs::open_private;
 use chinwag_api::{Failure, Kind};
+use chinwag_os::fs::open_private;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
