@@ -3,12 +3,10 @@
 use super::BlobStore;
 use super::no_dial::NoDialKad;
 use super::store::ReadOnlyStore;
-use crate::net::transport::to_peer;
-use chinwag_base::NodeId;
 use chinwag_base::limits::KAD_LOOKUPS_MAX;
 use chinwag_dht::{BlobHash, RecordKey as DhtKey};
+use libp2p::PeerId;
 use libp2p::kad::{Event, GetRecordOk, QueryId, QueryResult, RecordKey};
-use libp2p::{Multiaddr, PeerId};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -16,22 +14,6 @@ use tokio::sync::oneshot;
 /// Kademlia for the members' swarm. Its routing table is empty until [`NoDialKad::add_member`].
 pub(crate) fn members(me: PeerId, blobs: Arc<dyn BlobStore>) -> NoDialKad {
     NoDialKad::new(me, ReadOnlyStore::for_members(blobs))
-}
-
-impl NoDialKad {
-    /// Adds a connected member to the routing table.
-    pub(crate) fn add_member(&mut self, peer: NodeId, address: Multiaddr) {
-        if let Some(peer) = to_peer(&peer) {
-            self.kad.add_address(&peer, address);
-        }
-    }
-
-    /// Removes a disconnected member from the routing table.
-    pub(crate) fn remove_member(&mut self, peer: NodeId) {
-        if let Some(peer) = to_peer(&peer) {
-            self.kad.remove_peer(&peer);
-        }
-    }
 }
 
 /// Receives the result of a lookup.
@@ -43,10 +25,10 @@ pub(crate) struct Lookups(HashMap<QueryId, (BlobHash, LookupReply)>);
 
 impl Lookups {
     /// Looks for a blob locally, then at the nearest members. At the limit of lookups it drops the reply channel.
-    pub(crate) fn start(&mut self, kad: &mut NoDialKad, hash: BlobHash, found: LookupReply) {
+    pub(crate) fn start(&mut self, kad: &mut NoDialKad, hash: BlobHash, reply: LookupReply) {
         if self.0.len() < KAD_LOOKUPS_MAX {
             let key = RecordKey::from(DhtKey::Blob(hash).to_bytes());
-            self.0.insert(kad.kad.get_record(key), (hash, found));
+            self.0.insert(kad.get_record(key), (hash, reply));
         }
     }
 
@@ -65,11 +47,9 @@ impl Lookups {
         if bytes.is_none() && !step.last {
             return;
         }
-        if let Some((_, found)) = self.0.remove(&id) {
-            let _cancelled = found.send(bytes);
+        if let Some((_, reply)) = self.0.remove(&id) {
+            let _cancelled = reply.send(bytes);
         }
-        if let Some(mut query) = kad.kad.query_mut(&id) {
-            query.finish();
-        }
+        kad.finish_query(&id);
     }
 }

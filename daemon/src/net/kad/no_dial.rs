@@ -13,10 +13,12 @@
 //!   of them several per cent of a core for seconds after a join. The wrapper cancels it.
 
 use super::store::ReadOnlyStore;
+use crate::net::transport::to_peer;
+use chinwag_base::NodeId;
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::kad::store::MemoryStore;
-use libp2p::kad::{self, Behaviour, Event};
+use libp2p::kad::{self, Behaviour, Event, QueryId, RecordKey};
 use libp2p::swarm::behaviour::{DialFailure, FromSwarm};
 use libp2p::swarm::{
     ConnectionDenied, ConnectionId, DialError, NetworkBehaviour, THandler, THandlerInEvent, THandlerOutEvent,
@@ -30,7 +32,7 @@ type ToHandler = THandlerInEvent<Behaviour<MemoryStore>>;
 
 /// Kademlia in server mode that never dials.
 pub(crate) struct NoDialKad {
-    pub(super) kad: Behaviour<ReadOnlyStore>,
+    kad: Behaviour<ReadOnlyStore>,
 }
 
 impl NoDialKad {
@@ -39,6 +41,31 @@ impl NoDialKad {
         let mut kad = Behaviour::with_config(me, store, super::config());
         kad.set_mode(Some(kad::Mode::Server));
         NoDialKad { kad }
+    }
+
+    /// Adds a connected member to the routing table.
+    pub(crate) fn add_member(&mut self, peer: NodeId, address: Multiaddr) {
+        if let Some(peer) = to_peer(&peer) {
+            self.kad.add_address(&peer, address);
+        }
+    }
+
+    /// Removes a disconnected member from the routing table.
+    pub(crate) fn remove_member(&mut self, peer: NodeId) {
+        if let Some(peer) = to_peer(&peer) {
+            self.kad.remove_peer(&peer);
+        }
+    }
+
+    pub(super) fn get_record(&mut self, key: RecordKey) -> QueryId {
+        self.kad.get_record(key)
+    }
+
+    /// Ends a query early, if it is still running.
+    pub(super) fn finish_query(&mut self, id: &QueryId) {
+        if let Some(mut query) = self.kad.query_mut(id) {
+            query.finish();
+        }
     }
 
     /// Cancels automatic bootstraps. Returns whether there was one.

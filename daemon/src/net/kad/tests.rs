@@ -72,10 +72,10 @@ struct Client {
 }
 
 impl Client {
-    async fn at(gateway: &KadGateway) -> Self {
-        let mut program = Client::new();
-        program.dial(gateway).await.unwrap();
-        program
+    async fn connected_to(gateway: &KadGateway) -> Self {
+        let mut client = Client::new();
+        client.dial(gateway).await.unwrap();
+        client
     }
 
     fn new() -> Self {
@@ -157,7 +157,7 @@ impl Client {
 }
 
 /// The key of a blob.
-fn name(value: &[u8]) -> Vec<u8> {
+fn blob_key(value: &[u8]) -> Vec<u8> {
     RecordKey::Blob(BlobHash::of(value)).to_bytes()
 }
 
@@ -166,9 +166,9 @@ async fn a_client_gets_blobs_of_every_size() {
     let largest = vec![7; RECORD_BYTES_MAX];
     let blobs = [&b"hello"[..], b"", &largest];
     let (gateway, _) = open(MemoryBlobStore::with_blobs(&blobs)).await;
-    let mut ada = Client::at(&gateway).await;
+    let mut ada = Client::connected_to(&gateway).await;
     for value in blobs {
-        assert_eq!(ada.get(&name(value)).await.as_deref(), Some(value));
+        assert_eq!(ada.get(&blob_key(value)).await.as_deref(), Some(value));
     }
     let status = gateway.status();
     assert_eq!((status.connections, status.refused.len()), (1, 0));
@@ -178,8 +178,9 @@ async fn a_client_gets_blobs_of_every_size() {
 #[tokio::test]
 async fn a_put_is_refused_and_the_connection_stays_usable() {
     let (gateway, events) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
-    let mut ada = Client::at(&gateway).await;
-    for (key, value) in [(name(b"new"), &b"new"[..]), (name(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
+    let mut ada = Client::connected_to(&gateway).await;
+    for (key, value) in
+        [(blob_key(b"new"), &b"new"[..]), (blob_key(b"stored"), b"forged"), (b"/pk/x".to_vec(), b"x")]
     {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
     }
@@ -187,10 +188,10 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
     assert!(format!("{:?}", events.kept(Level::Warn)).contains("read-only"));
     // libp2p-kad acknowledges its own records without asking the store.
     let publisher = gateway.status().peer.parse().ok();
-    assert!(!ada.put(Record { publisher, ..Record::new(name(b"new"), b"new".to_vec()) }).await);
+    assert!(!ada.put(Record { publisher, ..Record::new(blob_key(b"new"), b"new".to_vec()) }).await);
 
-    assert_eq!(ada.get(&name(b"new")).await, None);
-    assert_eq!(ada.get(&name(b"stored")).await.as_deref(), Some(&b"stored"[..]));
+    assert_eq!(ada.get(&blob_key(b"new")).await, None);
+    assert_eq!(ada.get(&blob_key(b"stored")).await.as_deref(), Some(&b"stored"[..]));
     gateway.close().await;
 }
 
@@ -198,23 +199,23 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
 async fn a_miss_fetches_a_blob_but_never_a_cell() {
     let blobs = Arc::new(MemoryBlobStore::default());
     let (gateway, _) = open(blobs.clone()).await;
-    let mut ada = Client::at(&gateway).await;
-    assert_eq!(ada.get(&name(b"elsewhere")).await, None);
+    let mut ada = Client::connected_to(&gateway).await;
+    assert_eq!(ada.get(&blob_key(b"elsewhere")).await, None);
     assert_eq!(ada.get(b"/chinwag/cell/greeting").await, None);
     assert_eq!(*blobs.fetched.lock().unwrap(), [BlobHash::of(b"elsewhere")]);
     // The fetch completes, and the second get finds the blob.
     blobs.insert(b"elsewhere");
-    assert_eq!(ada.get(&name(b"elsewhere")).await.as_deref(), Some(&b"elsewhere"[..]));
+    assert_eq!(ada.get(&blob_key(b"elsewhere")).await.as_deref(), Some(&b"elsewhere"[..]));
     gateway.close().await;
 }
 
 #[tokio::test]
 async fn a_provider_record_is_refused() {
     let (gateway, _) = open(Arc::default()).await;
-    let mut ada = Client::at(&gateway).await;
+    let mut ada = Client::connected_to(&gateway).await;
     let reachable: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     ada.swarm.add_external_address(reachable);
-    ada.swarm.behaviour_mut().start_providing(name(b"large").into()).unwrap();
+    ada.swarm.behaviour_mut().start_providing(blob_key(b"large").into()).unwrap();
     ada.answer(|_, result, _| match result {
         QueryResult::StartProviding(result) => Some(result.unwrap()),
         _ => None,
@@ -236,12 +237,12 @@ async fn connections_beyond_the_limit_per_ip_are_refused() {
     let (gateway, _) = open(MemoryBlobStore::with_blobs(&[b"stored"])).await;
     let mut established = Vec::new();
     for _ in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
-        established.push(Client::at(&gateway).await);
+        established.push(Client::connected_to(&gateway).await);
     }
     assert!(Client::new().dial(&gateway).await.is_err());
     let status = gateway.status();
     assert_eq!(status.refused, [("ip_connections".to_owned(), 1)].into());
     assert_eq!(status.connections, GATEWAY_CONNECTIONS_PER_IP_MAX as u64);
-    assert!(established[0].get(&name(b"stored")).await.is_some(), "connected clients are still served");
+    assert!(established[0].get(&blob_key(b"stored")).await.is_some(), "connected clients are still served");
     gateway.close().await;
 }

@@ -63,26 +63,26 @@ impl From<io::Error> for DialFailure {
 
 /// State that the transport shares with the behaviour and the handle.
 pub(super) struct Shared {
-    pub(super) admission: Arc<dyn Admission>,
+    admission: Arc<dyn Admission>,
     /// This process's random number, see [`Hello`](super::exchange::Hello).
     instance: u64,
     /// The instance number that was last sent to each peer.
     instances: Mutex<BTreeMap<NodeId, u64>>,
     /// Established connections.
-    pub(super) connections: AtomicUsize,
-    pub(super) dial_plans: DialPlans,
+    connections: AtomicUsize,
+    dial_plans: DialPlans,
     /// Completed handshakes that the swarm has not reported yet, by peer, direction and address.
-    handshake: Mutex<VecDeque<(Key, Handshake)>>,
-    pub(super) clocks: PeerClocks,
+    handshakes: Mutex<VecDeque<(HandshakeKey, Handshake)>>,
+    clocks: PeerClocks,
     /// Peers that a lab has cut off, see [`Network::cut`](super::Network::cut).
-    pub(super) cut: watch::Sender<BTreeSet<NodeId>>,
+    cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
     lingering: Arc<Semaphore>,
     /// Weak, so that the inbox ends although handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
 }
 
-type Key = (PeerId, bool, Multiaddr);
+type HandshakeKey = (PeerId, bool, Multiaddr);
 
 impl Shared {
     pub(super) fn new(admission: Arc<dyn Admission>, instance: u64, events: &EventSender) -> Arc<Self> {
@@ -92,7 +92,7 @@ impl Shared {
             instances: Mutex::default(),
             connections: AtomicUsize::new(0),
             dial_plans: DialPlans::default(),
-            handshake: Mutex::default(),
+            handshakes: Mutex::default(),
             clocks: PeerClocks::default(),
             cut: watch::Sender::default(),
             queue: AdmissionQueue::default(),
@@ -114,6 +114,31 @@ impl Shared {
         instances.insert(peer, instance);
     }
 
+    /// The number of established connections.
+    pub(super) fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn on_connection_opened(&self) {
+        self.connections.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn on_connection_closed(&self) {
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn dial_plans(&self) -> &DialPlans {
+        &self.dial_plans
+    }
+
+    pub(super) fn clocks(&self) -> &PeerClocks {
+        &self.clocks
+    }
+
+    pub(super) fn set_cut(&self, peers: BTreeSet<NodeId>) {
+        self.cut.send_replace(peers);
+    }
+
     pub(super) fn is_cut(&self, peer: &NodeId) -> bool {
         self.cut.borrow().contains(peer)
     }
@@ -125,11 +150,11 @@ impl Shared {
     }
 
     /// Stores the result of the exchange with a peer until the swarm reports the connection.
-    fn store_handshake(&self, node: NodeId, key: Key, handshake: Handshake) {
+    fn store_handshake(&self, node: NodeId, key: HandshakeKey, handshake: Handshake) {
         if let Some(reading) = handshake.clock {
             self.clocks.insert(node, reading, clock::now());
         }
-        let mut all = lock(&self.handshake);
+        let mut all = lock(&self.handshakes);
         // Bounded, because the swarm may drop a connection without reporting it.
         if all.len() >= CONNECTIONS_MAX {
             all.pop_front();
@@ -145,7 +170,7 @@ impl Shared {
         address: &Multiaddr,
     ) -> Option<Handshake> {
         let key = (peer, dialled, without_peer(address));
-        let mut all = lock(&self.handshake);
+        let mut all = lock(&self.handshakes);
         let at = all.iter().rposition(|(other, _)| *other == key)?;
         all.remove(at).map(|(_, handshake)| handshake)
     }
@@ -172,7 +197,7 @@ impl Shared {
             self.report_refusal(&from, None, RefusalReason::Malformed);
             return Err(DialFailure::Denied(RefusalReason::Malformed));
         };
-        let full = self.connections.load(Ordering::Relaxed) >= CONNECTIONS_INBOUND_MAX;
+        let full = self.connections() >= CONNECTIONS_INBOUND_MAX;
         let exchange = async {
             self.wait_while_cut(&node).await;
             exchange::listen(&mut muxer, node, &*self.admission, self.instance(&node), full).await

@@ -108,7 +108,7 @@ impl std::fmt::Debug for Peer {
 
 /// A connected peer, from the driver's `Connected` to its `Disconnected`.
 pub(super) struct Peer {
-    pub(super) id: NodeId,
+    id: NodeId,
     /// Whether the driver has received `Connected`.
     active: AtomicBool,
     /// Whether a lab has cut it off: nothing is written to it or read from it.
@@ -128,6 +128,10 @@ impl Peer {
             connections: Mutex::default(),
             queues: Mutex::default(),
         })
+    }
+
+    pub(super) fn id(&self) -> NodeId {
+        self.id
     }
 
     pub(super) fn activate(&self) {

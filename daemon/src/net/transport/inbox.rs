@@ -87,7 +87,7 @@ impl FrameSender {
             return Poll::Ready(Err(Closed));
         }
         // After its `Disconnected` nothing more is read.
-        let Some(queue) = queues.peers.get_mut(&peer.id) else { return Poll::Pending };
+        let Some(queue) = queues.peers.get_mut(&peer.id()) else { return Poll::Pending };
         let is_large = queue.bytes >= INBOX_PEER_BYTES_MAX || queues.bytes >= INBOX_BYTES_MAX;
         if queue.lanes[lane as usize].len() >= INBOX_FRAMES_MAX || lane != Lane::Probe && is_large {
             queue.is_waiting = true;
@@ -100,14 +100,14 @@ impl FrameSender {
     pub(super) fn put(&self, peer: &Peer, lane: Lane, bytes: Vec<u8>) {
         wire::verify_ahead(lane, &bytes, &self.0.verifier, self.0.overlay);
         let queues = &mut *lock(&self.0.queues);
-        let Some(queue) = queues.peers.get_mut(&peer.id) else { return };
+        let Some(queue) = queues.peers.get_mut(&peer.id()) else { return };
         if lane != Lane::Probe {
             queue.bytes += bytes.len();
             queues.bytes += bytes.len();
         }
         queue.lanes[lane as usize].push_back(bytes);
         if queue.is_ready() {
-            queues.ready.insert(peer.id);
+            queues.ready.insert(peer.id());
             self.0.driver.wake();
         }
     }
@@ -224,13 +224,13 @@ impl Inbox {
         if self.pending_disconnect.is_none() {
             match self.events.poll_recv(cx) {
                 Poll::Ready(Some((event @ NetEvent::Disconnected { .. }, Some(peer)))) => {
-                    self.pending_disconnect = Some((peer.id, event));
+                    self.pending_disconnect = Some((peer.id(), event));
                 }
                 Poll::Ready(Some((event, peer))) => {
                     if let Some(peer) = peer {
                         let (lanes, bytes, is_waiting, cost, is_paused) = Default::default();
                         let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost, is_paused };
-                        lock(&self.frames.queues).peers.insert(peer.id, queue);
+                        lock(&self.frames.queues).peers.insert(peer.id(), queue);
                         peer.activate();
                     }
                     return Poll::Ready(Some(event));
@@ -283,7 +283,7 @@ mod tests {
         for peer in &peers {
             let address = "/ip4/127.0.0.1/tcp/1".parse().ok();
             let event = NetEvent::Connected {
-                peer: peer.id,
+                peer: peer.id(),
                 path: crate::net::transport::Path {
                     route: chinwag_membership::Route::Near,
                     address,
@@ -316,30 +316,30 @@ mod tests {
         let now = Moment::from_millis(10_000);
         for _ in 0..10 {
             assert!(fill(&frames, &flood, Lane::Gossip, 100) > 0);
-            assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
-            inbox.charge(&flood.id, now, Duration::from_millis(1));
+            assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
+            inbox.charge(&flood.id(), now, Duration::from_millis(1));
             frames.put(&quiet, Lane::Gossip, vec![1]);
             frames.put(&quiet, Lane::Bulk, vec![1]);
             assert_eq!(
                 [next(&mut inbox), next(&mut inbox)],
-                [Lane::Gossip, Lane::Bulk].map(|lane| Some((quiet.id, lane)))
+                [Lane::Gossip, Lane::Bulk].map(|lane| Some((quiet.id(), lane)))
             );
         }
         // The cost decays over time.
-        inbox.charge(&quiet.id, now + Duration::from_secs(30), Duration::from_millis(1));
+        inbox.charge(&quiet.id(), now + Duration::from_secs(30), Duration::from_millis(1));
         frames.put(&quiet, Lane::Gossip, vec![1]);
-        assert_eq!(next(&mut inbox), Some((flood.id, Lane::Gossip)));
+        assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
     }
 
     #[test]
     fn a_paused_bulk_lane_delays_no_other_lane() {
         let (frames, mut inbox, [peer], _events) = connected();
         frames.put(&peer, Lane::Bulk, vec![1]);
-        inbox.pause(peer.id, Lane::Bulk, true);
+        inbox.pause(peer.id(), Lane::Bulk, true);
         Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
         let lanes = |inbox: &mut Inbox| std::iter::from_fn(|| Some(next(inbox)?.1)).collect::<Vec<_>>();
         assert_eq!(lanes(&mut inbox), [Lane::Probe, Lane::Gossip]);
-        inbox.pause(peer.id, Lane::Bulk, false);
+        inbox.pause(peer.id(), Lane::Bulk, false);
         assert_eq!(lanes(&mut inbox), [Lane::Bulk, Lane::Bulk]);
     }
 
@@ -372,14 +372,14 @@ mod tests {
         let (frames, mut inbox, [one, other], events) = connected();
         frames.put(&other, Lane::Gossip, vec![1]);
         frames.put(&one, Lane::Bulk, vec![1]);
-        inbox.charge(&one.id, Moment::from_millis(1), Duration::from_secs(1));
+        inbox.charge(&one.id(), Moment::from_millis(1), Duration::from_secs(1));
         let reason = super::super::DisconnectReason::Reset;
         assert!(
-            events.try_send((NetEvent::Disconnected { peer: one.id, reason }, Some(one.clone()))).is_ok()
+            events.try_send((NetEvent::Disconnected { peer: one.id(), reason }, Some(one.clone()))).is_ok()
         );
-        assert_eq!(next(&mut inbox), Some((one.id, Lane::Bulk)));
+        assert_eq!(next(&mut inbox), Some((one.id(), Lane::Bulk)));
         assert!(matches!(inbox.try_next(), Some(NetEvent::Disconnected { .. })));
-        assert_eq!(next(&mut inbox), Some((other.id, Lane::Gossip)));
+        assert_eq!(next(&mut inbox), Some((other.id(), Lane::Gossip)));
         assert!(frames.poll_ready(&one, Lane::Gossip).is_pending(), "nothing comes after it");
     }
 }

@@ -29,7 +29,6 @@ use libp2p::{Multiaddr, PeerId};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 /// A direct dial whose result the driver has not received.
@@ -48,7 +47,7 @@ pub(super) struct Lanes {
     inbox: FrameSender,
     relay: Relay,
     /// Our listening addresses, which are never dialled.
-    pub(super) own: Vec<Address>,
+    own: Vec<Address>,
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
@@ -98,7 +97,7 @@ impl Lanes {
             return self.report_dial_failure(peer);
         };
         let multiaddrs: Vec<Multiaddr> = order.iter().map(to_multiaddr).collect();
-        self.shared.dial_plans.register(peer_id, &multiaddrs);
+        self.shared.dial_plans().register(peer_id, &multiaddrs);
         let id = self.start_dial(peer_id, multiaddrs);
         self.dials.insert(peer, Dial::Running(id, order));
     }
@@ -128,6 +127,11 @@ impl Lanes {
         let id = opts.connection_id();
         self.act(ToSwarm::Dial { opts });
         id
+    }
+
+    /// Sets our listening addresses, and returns the previous ones.
+    pub(super) fn replace_own_addresses(&mut self, own: Vec<Address>) -> Vec<Address> {
+        std::mem::replace(&mut self.own, own)
     }
 
     /// Ends the connections from an address that this machine has lost. The transports would take seconds or minutes to notice.
@@ -183,7 +187,7 @@ impl Lanes {
             return Err(ConnectionDenied::new("the connection has not passed admission"));
         };
         let max = if dialled { CONNECTIONS_MAX } else { CONNECTIONS_INBOUND_MAX };
-        if self.shared.connections.load(Ordering::Relaxed) >= max {
+        if self.shared.connections() >= max {
             return Err(ConnectionDenied::new("too many connections"));
         }
         let (relay, address) = (relay_of(address), from_multiaddr(address));
@@ -194,7 +198,7 @@ impl Lanes {
         let link = Link::new(id, connection.clone(), path, handshake);
         self.peers.entry(peer).or_default().add(link).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
-        self.shared.connections.fetch_add(1, Ordering::Relaxed);
+        self.shared.on_connection_opened();
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
     }
 
@@ -263,7 +267,7 @@ impl Lanes {
         let Some(path) = self.link(&peer, id).map(Link::path) else { return };
         let Some(links) = self.peers.get_mut(&peer) else { return };
         tracing::debug!(%peer, ?path, ?reason, "connection closed");
-        self.shared.connections.fetch_sub(1, Ordering::Relaxed);
+        self.shared.on_connection_closed();
         let disconnected = links.remove(id, reason.clone());
         if links.all().is_empty() {
             self.peers.remove(&peer);

@@ -141,13 +141,13 @@ impl Links {
         let (peer, _) = self.reported.take_if(|_| !self.all.iter().any(|link| link.ready))?;
         // Breaks the `Arc` cycle between the peer and its connections.
         peer.set_connections(Vec::new());
-        Some((NetEvent::Disconnected { peer: peer.id, reason }, Some(peer)))
+        Some((NetEvent::Disconnected { peer: peer.id(), reason }, Some(peer)))
     }
 
     /// Selects the connection to use and retires the others. Returns `Rerouted` if the path has changed.
     pub(super) fn choose(&mut self, me: NodeId) -> Option<NetEvent> {
         let (peer, path) = self.reported.as_mut()?;
-        let by_smaller = |link: &Link| link.path.dialled == (me < peer.id);
+        let by_smaller = |link: &Link| link.path.dialled == (me < peer.id());
         let better = |a: &&Link, b: &&Link| {
             let apart = a.established.max(b.established) - a.established.min(b.established);
             let is_simultaneous = apart < Duration::from_millis(SIMULTANEOUS_MS);
@@ -169,6 +169,6 @@ impl Links {
             peer.close();
         }
         let has_changed = std::mem::replace(path, best.path) != best.path;
-        has_changed.then_some(NetEvent::Rerouted { peer: peer.id, path: best.path })
+        has_changed.then_some(NetEvent::Rerouted { peer: peer.id(), path: best.path })
     }
 }

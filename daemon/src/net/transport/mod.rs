@@ -209,7 +209,7 @@ impl Network {
     pub(crate) fn cut(&self, peers: BTreeSet<NodeId>) {
         let connected_peers = lock(&self.connected_peers);
         connected_peers.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
-        self.shared.cut.send_replace(peers);
+        self.shared.set_cut(peers);
     }
 
     /// Searches for a blob with a Kademlia lookup: on this node, then on the connected members nearest to its hash. `None` if none
@@ -222,7 +222,7 @@ impl Network {
 
     /// The live readings of other members' clocks. They stay available after the network has ended.
     pub fn clocks(&self) -> PeerClocks {
-        self.shared.clocks.clone()
+        self.shared.clocks().clone()
     }
 
     /// Closes all connections with a goodbye and stops listening. Takes about a second at most. The inbox ends.

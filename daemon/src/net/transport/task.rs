@@ -13,8 +13,7 @@ use chinwag_base::address::Network;
 use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
 use chinwag_base::{Address, NodeId};
 use chinwag_membership::Route;
-use chinwag_os::Progress;
-use chinwag_os::lock;
+use chinwag_os::{Progress, lock};
 use futures::StreamExt;
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
 use libp2p::{Transport, identify, swarm};
@@ -102,8 +101,8 @@ impl Task {
         let all: Vec<Address> = self.listening.addresses().collect();
         let announced = Host::read().to_announce(&all);
         let lanes = &mut self.swarm.behaviour_mut().lanes;
-        let (before, after) = (routable(&lanes.own), routable(&all));
-        lanes.own = all;
+        let after = routable(&all);
+        let before = routable(&lanes.replace_own_addresses(all));
         before.difference(&after).for_each(|lost| lanes.lose_address(lost.socket.ip()));
         if before != after && Instant::now() >= self.starting_until {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
@@ -123,7 +122,7 @@ impl Task {
                 command = commands.recv() => match command {
                     Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().lanes.dial(peer, &addresses),
                     Some(Command::DialThrough(peer, relays)) => self.swarm.behaviour_mut().lanes.dial_through(peer, &relays),
-                    Some(Command::FindBlob(hash, found)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, hash, found),
+                    Some(Command::FindBlob(hash, reply)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, hash, reply),
                     Some(Command::Shutdown(stopped)) => break Some(stopped),
                     None => break None,
                 },

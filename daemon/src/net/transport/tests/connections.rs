@@ -5,7 +5,6 @@ use crate::net::transport::{DialFailure, DisconnectReason, NetEvent, NetworkErro
 use chinwag_base::Lane;
 use chinwag_base::address::Transport as Kind;
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -35,7 +34,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
             for i in 0..150u8 {
                 network_a.send(b_id, Lane::Gossip, 0, vec![i]).unwrap();
                 network_b.send(a_id, Lane::Gossip, 0, vec![i]).unwrap();
-                most = most.max(network_a.shared.connections.load(Ordering::Relaxed));
+                most = most.max(network_a.shared.connections());
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
         };
@@ -51,8 +50,8 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
             assert!(ends(&later).is_empty(), "{later:?}");
         };
         tokio::join!(send, receive(&mut a), receive(&mut b));
-        assert_eq!(network_a.shared.connections.load(Ordering::Relaxed), 1);
-        assert_eq!(network_b.shared.connections.load(Ordering::Relaxed), 1);
+        assert_eq!(network_a.shared.connections(), 1);
+        assert_eq!(network_b.shared.connections(), 1);
         most
     };
     let pairs = [TCP, QUIC, TCP, QUIC, TCP, QUIC, TCP, QUIC].map(settles);

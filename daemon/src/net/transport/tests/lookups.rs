@@ -39,9 +39,9 @@ async fn a_lookup_finds_a_blob_of_a_connected_member() {
     let found = async |node: &Node, blob: &[u8]| node.network.find_blob(BlobHash::of(blob)).await;
     assert_eq!(found(&ada, b"bob's").await.as_deref(), Some(&b"bob's"[..]));
     assert_eq!(found(&ada, b"ada's").await.as_deref(), Some(&b"ada's"[..]), "a local blob is found");
-    assert_eq!(found(&ada, b"nobody's").await, None, "a blob with the wrong hash is ignored");
+    assert_eq!(found(&ada, b"missing").await, None, "a blob with the wrong hash is ignored");
     assert_eq!(found(&bob, b"ada's").await.as_deref(), Some(&b"ada's"[..]));
     // Bob has learned eve's address from ada, but a lookup never dials.
-    assert_eq!(found(&bob, b"nobody's").await, None);
+    assert_eq!(found(&bob, b"missing").await, None);
     assert!(bob.during(300).await.is_empty(), "no peer was dialled");
 }

@@ -7,7 +7,6 @@ use chinwag_base::limits::CIRCUITS_PER_TCP_MAX;
 use chinwag_membership::Route;
 use futures::{AsyncReadExt, AsyncWriteExt};
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
@@ -80,7 +79,7 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         fast_forward(3_000).await;
         tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
         let closed = async {
-            while a.network.shared.connections.load(Ordering::Relaxed) > 2 {
+            while a.network.shared.connections() > 2 {
                 sleep(Duration::from_millis(10)).await;
             }
         };

@@ -63,7 +63,7 @@ async fn a_plain_libp2p_program_negotiates_nothing() {
         let (why, ()) =
             timeout(TIMEOUT, async { tokio::join!(node.until(refusal), outsider) }).await.unwrap();
         assert_eq!(why, RefusalReason::Malformed, "over {listen}");
-        assert_eq!(node.network.shared.connections.load(std::sync::atomic::Ordering::Relaxed), 0);
+        assert_eq!(node.network.shared.connections(), 0);
     }
 }
 
