@@ -7,6 +7,7 @@ pub mod clock;
 pub mod dirs;
 pub mod fs;
 mod host;
+pub mod net;
 pub mod process;
 mod progress;
 #[cfg(feature = "tokio")]

@@ -1,13 +1,12 @@
 //! A link: one of our addresses, and a multicast socket on the interface that has it.
 //!
-//! The socket is bound to the group's address, not to every address: it then gets multicasts alone and never takes a
-//! unicast answer from another program of this machine that speaks mDNS (avahi, systemd-resolved), with which it shares
-//! the port. Multicasts of these groups are not forwarded by routers, so all packets come from the local network.
+//! The socket shares its port with other mDNS programs (avahi, systemd-resolved), and receives only multicasts.
+//! Routers don't forward these groups, so all packets come from the local network.
 
-use crate::net::transport::interfaces_v6;
 use chinwag_base::Address;
 use chinwag_base::limits::LAN_LINKS_MAX;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use chinwag_os::net::{bind_multicast, interface_addresses};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
@@ -126,12 +125,8 @@ fn response_delay() -> Duration {
 
 fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-    share_port(&socket)?;
     let group = SocketAddrV4::new(GROUP_V4, PORT);
-    socket.bind(&group.into())?;
-    // Otherwise it would receive the groups that other sockets have joined on other interfaces.
-    #[cfg(target_os = "linux")]
-    socket.set_multicast_all_v4(false)?;
+    bind_multicast(&socket, group.into())?;
     socket.join_multicast_v4(&GROUP_V4, &ip)?;
     socket.set_multicast_if_v4(&ip)?;
     socket.set_multicast_ttl_v4(HOPS)?;
@@ -141,28 +136,19 @@ fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
 }
 
 fn open_v6(ip: Ipv6Addr) -> io::Result<(Socket, SocketAddr)> {
-    let (_, interface, _) = interfaces_v6()
+    let interface = interface_addresses()
         .into_iter()
-        .find(|(found, ..)| *found == ip)
+        .find_map(|address| (address.ip == ip).then_some(address.interface))
         .ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "no interface has this address"))?;
     let socket = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_only_v6(true)?;
-    share_port(&socket)?;
     let group = SocketAddrV6::new(GROUP_V6, PORT, 0, interface);
-    socket.bind(&SockAddr::from(group))?;
+    bind_multicast(&socket, group.into())?;
     socket.join_multicast_v6(&GROUP_V6, interface)?;
     socket.set_multicast_if_v6(interface)?;
     socket.set_multicast_hops_v6(HOPS)?;
     socket.set_multicast_loop_v6(true)?;
     Ok((socket, group.into()))
-}
-
-fn share_port(socket: &Socket) -> io::Result<()> {
-    socket.set_reuse_address(true)?;
-    // Linux gives a multicast to every socket that shares the address; the BSDs want this word for it.
-    #[cfg(not(target_os = "linux"))]
-    socket.set_reuse_port(true)?;
-    Ok(())
 }
 
 /// Whether one of our addresses is usable for discovery.

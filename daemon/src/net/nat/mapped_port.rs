@@ -1,6 +1,5 @@
 //! Port mappings at the default gateway, by PCP (RFC 6887), NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
 
-use crate::net::transport::ROUTES;
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use crab_nat::{InternetProtocol, PortMapping, PortMappingOptions, PortMappingType, TimeoutConfig, natpmp};
@@ -23,22 +22,6 @@ const UPNP_TIMEOUT: Duration = Duration::from_secs(5);
 const DESCRIPTION: &str = "chinwag";
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
-
-/// The router of the default route.
-pub(super) fn default() -> Option<Ipv4Addr> {
-    default_in(&std::fs::read_to_string(ROUTES).ok()?)
-}
-
-fn default_in(routes: &str) -> Option<Ipv4Addr> {
-    let route = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, "00000000", gateway, _, _, _, metric, "00000000", ..] => {
-            Some((metric.parse::<u32>().ok()?, u32::from_str_radix(gateway, 16).ok()?))
-        }
-        _ => None,
-    };
-    let (_, gateway) = routes.lines().filter_map(route).min()?;
-    (gateway != 0).then(|| gateway.to_ne_bytes().into())
-}
 
 /// One port that the router forwards.
 pub(super) struct MappedPort {
@@ -158,20 +141,5 @@ fn upnp_protocol(address: Address) -> PortMappingProtocol {
     match address.transport {
         Transport::Tcp => PortMappingProtocol::TCP,
         Transport::Quic => PortMappingProtocol::UDP,
-    }
-}
-
-#[cfg(all(test, target_endian = "little"))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_route_with_the_lowest_metric_names_the_router() {
-        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU\n\
-                      wlan0 00000000 0100000A 0003 0 0 600 00000000 0\n\
-                      eth0 00000000 0101A8C0 0003 0 0 100 00000000 0\n\
-                      eth0 0001A8C0 00000000 0001 0 0 0 00FFFFFF 0\n";
-        assert_eq!(default_in(routes), Some(Ipv4Addr::new(192, 168, 1, 1)));
-        assert_eq!(default_in("tun0 00000000 00000000 0001 0 0 0 00000000 0"), None);
     }
 }

@@ -4,18 +4,19 @@
 //! The mapping then stays until the daemon ends or the machine moves.
 
 use super::external_addresses::{ExternalAddresses, Mapping};
-use super::mapped_port::{self, MappedPort};
+use super::mapped_port::MappedPort;
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::source_for;
 use chinwag_api::event::Level;
 use chinwag_base::{Address, Moment};
 use chinwag_membership::{Membership, Route};
 use chinwag_os::lock;
+use chinwag_os::net::default_gateway;
 use futures::future::join_all;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 /// Time without a direct connection before a mapping is requested: enough for hole punching.
@@ -133,7 +134,11 @@ impl Task {
 
     /// Maps the listening ports on the router's network. Fails if none is mapped.
     async fn request(&mut self) -> Result<(), String> {
-        let router = mapped_port::default().ok_or("this machine has no default route to a router")?;
+        let router = spawn_blocking(default_gateway)
+            .await
+            .ok()
+            .flatten()
+            .ok_or("this machine has no default route to a router")?;
         let source = source_for(router.into());
         let internal = self.listening().into_iter().filter(|own| Some(own.socket.ip()) == source);
         let mut why = "the daemon doesn't listen on the router's network".to_owned();

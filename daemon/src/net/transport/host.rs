@@ -1,49 +1,40 @@
 //! This machine's network interfaces, and the order in which its addresses are announced.
 //!
 //! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server or a bridge to
-//! containers. So the addresses of the default routes come first, and those of bridges last. The lists are Linux's; another
-//! system gives the default routes alone.
+//! containers. So the addresses of the default routes come first, and those of bridges last.
 
 use super::address::source_for;
 use chinwag_base::Address;
 use chinwag_base::address::{self, Network};
-use std::fs;
+use chinwag_os::net::{InterfaceAddress, interface_addresses};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::Path;
 
-/// The IPv6 addresses of this machine. Under `self`, because a service may see its own process alone.
-const INTERFACES_V6: &str = "/proc/self/net/if_inet6";
-/// The IPv4 routes.
-pub(crate) const ROUTES: &str = "/proc/self/net/route";
-/// A directory for each interface. That of a bridge contains `bridge`.
-const DEVICES: &str = "/sys/class/net";
-/// An address that the kernel made for outgoing connections and replaces every day (`IFA_F_TEMPORARY`, RFC 8981).
-const FLAG_TEMPORARY: u32 = 0x01;
 /// Addresses that no machine has (RFC 5737, RFC 3849), so the default routes lead there.
 const PROBE_TARGETS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
-
-/// An IPv6 address of this machine, the number of its interface, and its flags.
-type InterfaceV6 = (Ipv6Addr, u32, u32);
 
 /// This machine's network configuration at one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     /// The source addresses of the default routes.
     defaults: Vec<IpAddr>,
-    /// The IPv4 networks on bridges: address and mask.
-    bridges: Vec<(Ipv4Addr, Ipv4Addr)>,
-    interfaces: Vec<InterfaceV6>,
+    interfaces: Vec<InterfaceAddress>,
 }
 
 impl Host {
-    /// Asks the system. Nothing is sent.
+    /// Reads the configuration from the system. No packet is sent.
     pub(crate) fn read() -> Self {
-        let is_bridge = |name: &str| Path::new(DEVICES).join(name).join("bridge").exists();
-        Host {
-            defaults: PROBE_TARGETS.into_iter().filter_map(source_for).collect(),
-            bridges: networks_in(&fs::read_to_string(ROUTES).unwrap_or_default(), is_bridge),
-            interfaces: interfaces_v6(),
+        Host { defaults: default_sources(), interfaces: interface_addresses() }
+    }
+
+    /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up the
+    /// listeners report each address of each interface separately, and a host of containers has hundreds.
+    pub(super) fn refresh(&mut self, listening: &[Address]) {
+        self.defaults = default_sources();
+        let is_unknown =
+            |at: &Address| at.is_usable() && !at.is_loopback() && self.find(at.socket.ip()).is_none();
+        if listening.iter().any(is_unknown) {
+            self.interfaces = interface_addresses();
         }
     }
 
@@ -62,13 +53,17 @@ impl Host {
         })
     }
 
+    fn find(&self, ip: IpAddr) -> Option<&InterfaceAddress> {
+        self.interfaces.iter().find(|address| address.ip == ip)
+    }
+
     fn is_bridge(&self, ip: IpAddr) -> bool {
-        let IpAddr::V4(v4) = ip else { return false };
-        Network::of(ip) == Network::Bridge || self.bridges.iter().any(|(network, mask)| v4 & mask == *network)
+        ip.is_ipv4()
+            && (Network::of(ip) == Network::Bridge || self.find(ip).is_some_and(|address| address.is_bridge))
     }
 
     fn is_temporary(&self, ip: IpAddr) -> bool {
-        self.interfaces.iter().any(|(found, _, flags)| ip == *found && flags & FLAG_TEMPORARY != 0)
+        self.find(ip).is_some_and(|address| address.is_temporary)
     }
 
     /// The listening addresses for other members: the most useful first, and both transports of an IP address together, because
@@ -89,39 +84,18 @@ impl Host {
     }
 }
 
-/// The networks that are directly on the interfaces whose names are `wanted`. A line of `routes` has the interface, destination,
-/// gateway, four other columns, and the mask.
-fn networks_in(routes: &str, wanted: impl Fn(&str) -> bool) -> Vec<(Ipv4Addr, Ipv4Addr)> {
-    let ip = |hex: &str| Some(Ipv4Addr::from(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes()));
-    let network = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [name, network, "00000000", _, _, _, _, mask, ..] if mask != "00000000" && wanted(name) => {
-            ip(network).zip(ip(mask))
-        }
-        _ => None,
-    };
-    routes.lines().filter_map(network).collect()
-}
-
-/// The IPv6 addresses of this machine; none where the system does not list them.
-pub(crate) fn interfaces_v6() -> Vec<InterfaceV6> {
-    interfaces_in(&fs::read_to_string(INTERFACES_V6).unwrap_or_default())
-}
-
-/// Lines of address, interface, prefix, scope, flags and name.
-fn interfaces_in(lines: &str) -> Vec<InterfaceV6> {
-    let interface = |line: &str| {
-        let mut words = line.split_whitespace();
-        let ip = u128::from_str_radix(words.next()?, 16).ok()?;
-        let number = u32::from_str_radix(words.next()?, 16).ok()?;
-        Some((Ipv6Addr::from(ip), number, u32::from_str_radix(words.nth(2)?, 16).ok()?))
-    };
-    lines.lines().filter_map(interface).collect()
+fn default_sources() -> Vec<IpAddr> {
+    PROBE_TARGETS.into_iter().filter_map(source_for).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use chinwag_base::address::Transport;
+
+    fn interface(ip: &str) -> InterfaceAddress {
+        InterfaceAddress { ip: ip.parse().unwrap(), interface: 1, is_temporary: false, is_bridge: false }
+    }
 
     fn announced(host: &Host, ips: &[&str]) -> Vec<String> {
         let both = |ip: &&str| {
@@ -135,10 +109,8 @@ mod tests {
 
     #[test]
     fn temporary_addresses_are_announced_only_without_a_stable_one() {
-        let table = "20010db8000000000000000000000bad 02 40 00 01     eth0\n\
-                     20010db8000000000000000000000001 1f 40 00 00     eth1\nzz\n";
-        let host = Host { interfaces: interfaces_in(table), ..Host::default() };
-        assert_eq!(host.interfaces[1..], [("2001:db8::1".parse().unwrap(), 0x1f, 0)]);
+        let temporary = InterfaceAddress { is_temporary: true, ..interface("2001:db8::bad") };
+        let host = Host { interfaces: vec![temporary, interface("2001:db8::1")], ..Host::default() };
         let ips = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "fe80::1", "2001:db8::bad", "2001:db8::1"];
         assert_eq!(announced(&host, &ips), ["192.168.1.20", "2001:db8::1", "172.17.0.1", "127.0.0.1"]);
         assert_eq!(announced(&host, &ips[..5]), ["192.168.1.20", "2001:db8::bad", "172.17.0.1", "127.0.0.1"]);
@@ -146,15 +118,10 @@ mod tests {
 
     #[test]
     fn default_routes_come_first_and_bridges_after_a_vpn() {
-        let hex = |ip: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(ip));
-        let route =
-            |name, ip| format!("{name} {} 00000000 0001 0 0 0 {} 0\n", hex(ip), hex([255, 255, 255, 0]));
-        let routes =
-            [route("br0", [192, 168, 122, 0]), route("br1", [10, 89, 1, 0]), route("wg0", [10, 99, 0, 0])];
+        let bridge = |ip| InterfaceAddress { is_bridge: true, ..interface(ip) };
         let host = Host {
             defaults: ["192.168.122.1", "2001:db8:7::bad"].map(|ip| ip.parse().unwrap()).into(),
-            bridges: networks_in(&routes.concat(), |name| name.starts_with("br")),
-            ..Host::default()
+            interfaces: vec![bridge("192.168.122.1"), bridge("10.89.1.1"), interface("10.99.0.1")],
         };
         let best_first =
             ["2001:db8:7::1", "192.168.122.1", "10.99.0.1", "100.64.0.3", "10.89.1.1", "127.0.0.1"];

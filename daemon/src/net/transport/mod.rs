@@ -48,9 +48,9 @@ pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
-pub(crate) use address::{from_multiaddr, source_for, to_node, to_peer};
+pub(crate) use address::{from_multiaddr, source_for, to_peer};
 pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
-pub(crate) use host::{Host, ROUTES, interfaces_v6};
+pub(crate) use host::Host;
 pub(crate) use listening::Listening;
 
 use crate::net::kad::BlobStore;

@@ -67,9 +67,9 @@ async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
     // Loopback drops no large packets.
     if !to.ip().is_loopback()
-        && let Err(error) = SockRef::from(&socket).set_tcp_mss(SEGMENT_BYTES_MAX)
+        && let Err(error) = chinwag_os::net::set_max_segment_size(SockRef::from(&socket), SEGMENT_BYTES_MAX)
     {
-        // macOS refuses it before the connection is there. The connection works then wherever the path does.
+        // The connection still works on every path that carries large packets.
         tracing::debug!(%to, %error, "the segment size stays as the system chooses it");
     }
     Ok(TcpStream(socket.connect(to).await?))

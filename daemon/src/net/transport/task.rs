@@ -50,6 +50,7 @@ pub(super) struct Task {
     connected_peers: ConnectedPeers,
     events: EventSender,
     listening: Listening,
+    host: Host,
     lookups: kad::Lookups,
     /// The end of start-up. Until then listeners report interface addresses one by one, which is not a move.
     starting_until: Instant,
@@ -89,6 +90,7 @@ impl Task {
             connected_peers,
             events,
             listening,
+            host: Host::default(),
             lookups: kad::Lookups::default(),
             starting_until: Instant::now() + ROUTE_DELAY,
             move_due: None,
@@ -99,7 +101,8 @@ impl Task {
 
     fn report_listening(&mut self) {
         let all: Vec<Address> = self.listening.addresses().collect();
-        let announced = Host::read().to_announce(&all);
+        self.host.refresh(&all);
+        let announced = self.host.to_announce(&all);
         let lanes = &mut self.swarm.behaviour_mut().lanes;
         let after = routable(&all);
         let before = routable(&lanes.replace_own_addresses(all));

@@ -1,0 +1,72 @@
+//! Network interfaces, the default gateway, and the socket options that differ between systems.
+
+#[cfg_attr(unix, path = "unix.rs")]
+mod imp;
+
+use socket2::{SockRef, Socket};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// An IP address of a network interface.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InterfaceAddress {
+    /// The address.
+    pub ip: IpAddr,
+    /// The index of its interface.
+    pub interface: u32,
+    /// Whether it is an IPv6 privacy address, which the system replaces about daily (RFC 8981).
+    pub is_temporary: bool,
+    /// Whether its interface is a bridge, as for containers and virtual machines. Only Linux reports this.
+    pub is_bridge: bool,
+}
+
+/// The addresses of all interfaces in this thread's network namespace. It blocks, and reads several files for each
+/// interface: don't call it per packet or per connection.
+pub fn interface_addresses() -> Vec<InterfaceAddress> {
+    let mut all = Vec::new();
+    for interface in netdev::get_interfaces() {
+        let is_bridge = imp::is_bridge(&interface.name);
+        let address =
+            |ip, is_temporary| InterfaceAddress { ip, interface: interface.index, is_temporary, is_bridge };
+        all.extend(interface.ipv4.iter().map(|net| address(net.addr().into(), false)));
+        let is_temporary = |n: usize| interface.ipv6_addr_flags.get(n).is_some_and(|flags| flags.temporary);
+        all.extend(
+            interface.ipv6.iter().enumerate().map(|(n, net)| address(net.addr().into(), is_temporary(n))),
+        );
+    }
+    all
+}
+
+/// The IPv4 router of the default route, if it has one. It costs as much as [`interface_addresses`].
+pub fn default_gateway() -> Option<Ipv4Addr> {
+    netdev::get_default_gateway().ok()?.ipv4.first().copied()
+}
+
+/// Binds a UDP socket so that it receives the multicasts to `group`, and shares the port with other programs. The
+/// caller joins the group.
+///
+/// # Errors
+/// The system's error.
+pub fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
+    imp::bind_multicast(socket, group)
+}
+
+/// Sets the maximum segment size of a TCP socket that isn't connected yet.
+///
+/// # Errors
+/// The system's error. macOS always refuses.
+pub fn set_max_segment_size(socket: SockRef<'_>, bytes: u32) -> io::Result<()> {
+    imp::set_max_segment_size(&socket, bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loopback_address_is_listed() {
+        let all = interface_addresses();
+        let loopback = all.iter().find(|address| address.ip == Ipv4Addr::LOCALHOST).expect("127.0.0.1");
+        assert!(loopback.interface > 0 && !loopback.is_temporary && !loopback.is_bridge, "{loopback:?}");
+    }
+}

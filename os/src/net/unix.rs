@@ -1,0 +1,29 @@
+//! Bridges and socket options on Unix.
+
+use socket2::Socket;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+
+/// `netdev` reports a Linux bridge as Ethernet.
+pub(super) fn is_bridge(interface: &str) -> bool {
+    Path::new("/sys/class/net").join(interface).join("bridge").exists()
+}
+
+/// Binds to the group's address, so that the socket takes no unicast packets from other programs on the port.
+pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
+    socket.set_reuse_address(true)?;
+    // Linux delivers a multicast to every socket with `SO_REUSEADDR`; the BSDs need `SO_REUSEPORT`.
+    #[cfg(not(target_os = "linux"))]
+    socket.set_reuse_port(true)?;
+    // Otherwise it would receive the groups that other sockets have joined on other interfaces.
+    #[cfg(target_os = "linux")]
+    if group.is_ipv4() {
+        socket.set_multicast_all_v4(false)?;
+    }
+    socket.bind(&group.into())
+}
+
+pub(super) fn set_max_segment_size(socket: &Socket, bytes: u32) -> io::Result<()> {
+    socket.set_tcp_mss(bytes)
+}
