@@ -1,6 +1,6 @@
 //! Configuration and initial state of a membership.
 
-use crate::pool::RecordPool;
+use crate::view::pool::RecordPool;
 use chinwag_base::{
     Address, Generation, Grant, Keypair, Name, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Tags,
 };

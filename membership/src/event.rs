@@ -1,6 +1,6 @@
 //! Membership events: the only source of logs, metrics, `watch` and the simulator's checkers.
 
-use crate::record::RecordError;
+use crate::view::record::RecordError;
 use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
 
 /// A change of membership, as this node sees it.

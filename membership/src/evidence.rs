@@ -1,9 +1,9 @@
 //! The recent evidence behind each member's state, for `chinwag explain`. No decision reads it.
 
+use crate::io::DialFailure;
 use crate::message::Found;
-use crate::port::DialFailure;
-use crate::ranked::Ranked;
-use crate::version::State;
+use crate::priority_map::Ranked;
+use crate::view::version::State;
 use chinwag_base::limits::{CASES_MAX, EVIDENCE_PER_CASE_MAX};
 use chinwag_base::{Incarnation, Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
@@ -156,7 +156,7 @@ impl Cases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::harness::{Network, World, identity, s};
+    use crate::tests::network::{Network, World, identity, s};
     use crate::{Membership, Profile};
 
     fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {

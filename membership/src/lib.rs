@@ -64,59 +64,39 @@
 //! assert_eq!(membership.poll_output(), Some(Output::Dial { peer, addresses }));
 //! ```
 
-mod agenda;
 mod config;
+mod connect;
 mod detector;
-mod detours;
-mod dialing;
-mod enrolment;
-mod estimate;
+mod dissemination;
 mod event;
 mod evidence;
-mod exchange;
-mod isolation;
-mod leaving;
-mod member;
+mod io;
 mod membership;
-mod merging;
-mod mesh;
 mod message;
-mod news;
-mod ourselves;
-mod persistence;
-mod pool;
-mod port;
+mod priority_map;
 mod probing;
 mod random;
-mod ranked;
-mod reach;
-mod record;
-mod rings;
-mod routes;
-pub mod rumour;
-mod spacing;
+mod timers;
 mod verdicts;
-mod version;
 mod view;
 
 pub use config::{Config, Identity, Profile};
+pub use connect::connections::Route;
+pub use detector::isolation::Isolation;
 pub use event::Event;
 pub use evidence::{Evidence, Noted};
-pub use isolation::Isolation;
-pub use member::{Liveness, Member};
+pub use io::{DialFailure, Input, Lost, Output, Reached, Reply};
 pub use membership::Membership;
 pub use message::{
     Ack, Answer, Brief, Call, Claim, Finding, Found, Hello, Hindrance, Knock, Message, PARTS_BITS_MAX, Parts,
     Ping, Purpose, Report, Summary, Unheard, Update, Verdict, Verify,
 };
-pub use persistence::{StoredMember, StoredMembers};
-pub use pool::RecordPool;
-pub use port::{DialFailure, Input, Lost, Output, Reached, Reply};
-pub use record::{INCARNATION_MAX, Record, RecordError, Standing, Statement};
-pub use routes::Route;
-pub use version::{State, Version};
+pub use view::member::{Liveness, Member};
+pub use view::pool::RecordPool;
+pub use view::record::{INCARNATION_MAX, Record, RecordError, Standing, Statement};
+pub use view::rumour;
+pub use view::snapshots::{StoredMember, StoredMembers};
+pub use view::version::{State, Version};
 
 #[cfg(test)]
-mod harness;
-#[cfg(test)]
-mod scenarios;
+mod tests;

@@ -3,25 +3,25 @@
 //! [`Membership`] composes the parts of this crate. Each part keeps its own state private, in the file that explains its
 //! algorithm; the same file has the methods by which `Membership` connects it to the others.
 
-use crate::agenda::{Agenda, Task};
 use crate::config::{Config, Identity};
+use crate::connect::dialer::Dialer;
+use crate::connect::mesh::Mesh;
+use crate::connect::reach::Calls;
 use crate::detector::Detector;
-use crate::dialing::Dialer;
-use crate::enrolment::Enrolment;
+use crate::dissemination::access_sync::Enrolment;
+use crate::dissemination::broadcast::News;
+use crate::dissemination::leave::Leaves;
+use crate::dissemination::view_sync::Exchange;
 use crate::event::Event;
 use crate::evidence::Noted;
-use crate::exchange::Exchange;
-use crate::leaving::Leaves;
-use crate::member::{Liveness, Member};
-use crate::mesh::Mesh;
+use crate::io::{Input, Output};
 use crate::message::Message;
-use crate::news::News;
-use crate::ourselves::Myself;
-use crate::persistence::{Snapshots, StoredMembers};
-use crate::port::{Input, Output};
-use crate::reach::Calls;
-use crate::record::Record;
-use crate::version::State;
+use crate::timers::{Agenda, Task};
+use crate::view::local::Myself;
+use crate::view::member::{Liveness, Member};
+use crate::view::record::Record;
+use crate::view::snapshots::{Snapshots, StoredMembers};
+use crate::view::version::State;
 use crate::view::{Entry, Unverified, View};
 use chinwag_base::{Core, Digest, Lane, Moment, NodeId};
 use rand::SeedableRng;

@@ -4,8 +4,8 @@
 //! bulk lane. The transport authenticates the sender; statements about third members are either signed by them (a
 //! [`Record`]) or a claim of the sender.
 
-use crate::record::Record;
-use crate::version::{State, Version};
+use crate::view::record::Record;
+use crate::view::version::{State, Version};
 use chinwag_base::limits::{NOTICES_PER_FRAME_MAX, UNHEARD_MAX, UPDATES_PER_FRAME_MAX};
 use chinwag_base::{Digest, Generation, Incarnation, NodeId, Notice};
 use serde::{Deserialize, Serialize};

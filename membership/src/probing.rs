@@ -2,7 +2,7 @@
 
 use crate::membership::Membership;
 use crate::message::{Ack, Message, PROBE_HEAD_BYTES, Ping, Purpose, Update};
-use crate::version::{State, Version};
+use crate::view::version::{State, Version};
 use chinwag_base::limits::PROBE_FRAME_BYTES_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 

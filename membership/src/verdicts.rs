@@ -6,11 +6,11 @@
 use crate::Event;
 use crate::detector::{Context, Detector, Effects, Step};
 use crate::evidence::Evidence;
+use crate::io::Output;
 use crate::membership::Membership;
 use crate::message::Found;
-use crate::port::Output;
-use crate::version::State;
 use crate::view::Unverified;
+use crate::view::version::State;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::time::Duration;
 

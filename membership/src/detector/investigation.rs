@@ -7,11 +7,13 @@
 //! A suspicion or verdict received from a peer starts an investigation too: see `checking`.
 
 use super::{Context, Detector, Effects, Held, Step};
-use crate::agenda::{Agenda, Task};
+use crate::detector::estimate;
 use crate::evidence::Evidence;
 use crate::message::{Finding, Found, Message, Purpose, Verify};
-use crate::version::State;
-use crate::{estimate, random, rings};
+use crate::random;
+use crate::timers::{Agenda, Task};
+use crate::view::rings;
+use crate::view::version::State;
 use chinwag_base::limits::INVESTIGATIONS_MAX;
 use chinwag_base::{Moment, NodeId};
 use rand::Rng;

@@ -1,6 +1,6 @@
 //! Members behind routers, in an internet of network namespaces. Needs root and nftables; says that it is skipped otherwise.
 //!
-//! The tests assert routes, data and accusations. They print each time beside its goal; `membership/src/scenarios/nat.rs` asserts
+//! The tests assert routes, data and accusations. They print each time beside its goal; `membership/src/tests/nat.rs` asserts
 //! times, in virtual time.
 //!
 //! ```text

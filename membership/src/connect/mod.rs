@@ -1,0 +1,7 @@
+//! Connections: which members to dial, how to reach those behind NATs, and which connections to close.
+
+pub(crate) mod connections;
+pub(crate) mod dialer;
+pub(crate) mod mesh;
+pub(crate) mod nat;
+pub(crate) mod reach;

@@ -1,0 +1,207 @@
+//! Inputs and outputs of a membership.
+
+use crate::connect::connections::Route;
+use crate::event::Event;
+use crate::message::{Message, Report};
+use crate::view::snapshots::StoredMembers;
+use chinwag_base::{Address, Lane, NodeId, Notice, RequestId, Tags, WallTime};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An input.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Input {
+    /// The deadline has passed. Only this runs timers, so after a stall the driver should pass the queued frames first.
+    Tick,
+    /// A frame from a member that the transport has authenticated and admitted.
+    Message {
+        /// The sender.
+        from: NodeId,
+        /// The frame.
+        message: Message,
+    },
+    /// A frame of another protocol (state, records) arrived: a sign of life.
+    Heard {
+        /// The sender.
+        peer: NodeId,
+    },
+    /// The first connection to this member opened.
+    Connected {
+        /// The member.
+        peer: NodeId,
+    },
+    /// The route of a connection: after `Connected`, and when another connection takes over. [`Route::Near`] until then.
+    Route {
+        /// The member.
+        peer: NodeId,
+        /// The route.
+        route: Route,
+    },
+    /// A network interface of this machine has gained or lost an address.
+    Moved,
+    /// The last connection to this member closed.
+    Disconnected {
+        /// The member.
+        peer: NodeId,
+        /// The cause.
+        reason: Lost,
+    },
+    /// A dial requested by [`Output::Dial`] failed.
+    DialFailed {
+        /// The member.
+        peer: NodeId,
+        /// The cause.
+        why: DialFailure,
+    },
+    /// Another protocol has a frame for this member. In an overlay too large for a full mesh it is dialled, and the
+    /// connection is kept for a while.
+    Wanted {
+        /// The member.
+        peer: NodeId,
+    },
+    /// Our listen addresses changed.
+    Addresses(Vec<Address>),
+    /// Our tags changed.
+    Tags(Tags),
+    /// A peer to dial, from an invite or from discovery.
+    Seed {
+        /// The peer.
+        peer: NodeId,
+        /// Its addresses.
+        addresses: Vec<Address>,
+    },
+    /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
+    Meet {
+        /// The member.
+        peer: NodeId,
+        /// Its addresses.
+        addresses: Vec<Address>,
+    },
+    /// The driver measured that this process didn't run.
+    Stalled {
+        /// Duration of the stall.
+        lasted: Duration,
+    },
+    /// A client asks which members answer, and which can't reach each other. Answered by [`Reply::Reached`].
+    Reach {
+        /// Request id, repeated in the answer.
+        request: RequestId,
+    },
+    /// The wall clock, about once a second: the membership of a guest ends by it.
+    Wall(WallTime),
+    /// Notices of the roll that were signed on this node, or that a peer showed when it refused us.
+    Notices(Vec<Arc<Notice>>),
+    /// The snapshot of [`Output::Store`] with this serial number is durable.
+    Stored {
+        /// Its serial number.
+        serial: u64,
+    },
+    /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
+    Leaving(bool),
+    /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
+    Leave(Arc<Notice>),
+    /// Say goodbye, because the process ends. The node stays a member.
+    Stop,
+}
+
+/// How a connection ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Lost {
+    /// The peer reset it; its process may be dead.
+    Reset,
+    /// The peer closed it. Its process may be dead, because the kernel closes the connections of a killed process.
+    Closed,
+    /// It timed out.
+    TimedOut,
+    /// This node closed it: on [`Output::Close`], over a limit, or in favour of another connection to the same peer. Or it
+    /// went through a relay, so that its end proves nothing about the peer.
+    Local,
+}
+
+/// How a dial failed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum DialFailure {
+    /// The host refused: connection refused, port unreachable, or reset at once. No address timed out.
+    Refused,
+    /// No answer.
+    TimedOut,
+    /// The peer answered and doesn't admit us.
+    Denied(String),
+    /// Anything else: no address, no route, our own limit, a wrong key.
+    Other,
+}
+
+/// The result of a reach call.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Reached {
+    /// Members that were alive or suspect at the time of the call, without this node.
+    pub asked: BTreeSet<NodeId>,
+    /// The reports in id order, ours included, each with its delay.
+    pub reports: Vec<(Report, Duration)>,
+    /// Time until the last answer, or until the call timed out.
+    pub after: Duration,
+}
+
+/// The answer to a client's request.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Reply {
+    /// The result of a reach call; `None` if too many are open.
+    Reached(Option<Reached>),
+}
+
+/// An output.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Output {
+    /// Send a frame. It is dropped if no connection is open.
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The lane.
+        lane: Lane,
+        /// The frame.
+        message: Message,
+    },
+    /// Open a direct connection, in place of a running dial to other addresses. The driver answers with `Connected` or
+    /// `DialFailed`; if the member is connected through a relay, with `Route` or not at all.
+    Dial {
+        /// The member.
+        peer: NodeId,
+        /// Its addresses, best first.
+        addresses: Vec<Address>,
+    },
+    /// Open a connection through the first of these relays that reaches the member, in place of a relayed one that exists.
+    /// Answered by `Connected`, or not at all.
+    DialThrough {
+        /// The member.
+        peer: NodeId,
+        /// Directly connected members, best first.
+        relays: Vec<NodeId>,
+    },
+    /// Close all connections to a member that is down, is removed, or isn't needed.
+    Close {
+        /// The member.
+        peer: NodeId,
+    },
+    /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
+    /// disk may be skipped.
+    Store {
+        /// Its serial number.
+        serial: u64,
+        /// The members and the roll.
+        members: Arc<StoredMembers>,
+    },
+    /// These notices are new. The roll has changed, and with it the peers that may connect.
+    Enrol(Vec<Arc<Notice>>),
+    /// The answer to a client's request.
+    Reply {
+        /// The request id.
+        request: RequestId,
+        /// The answer.
+        reply: Reply,
+    },
+    /// An event, for logs and metrics.
+    Event(Event),
+    /// The goodbyes are sent: flush the lanes, then the process may exit.
+    Departed,
+}

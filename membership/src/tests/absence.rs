@@ -1,0 +1,335 @@
+//! Long absences, goodbyes across restarts, false deaths, and repeated accusations.
+
+use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, overlay, record, s};
+use crate::*;
+use chinwag_base::{Core, Grant, Moment, NodeId, Role};
+
+const HOUR: u64 = 3_600;
+
+/// A network in which ten minutes are a long absence.
+fn impatient(seed: u64, count: usize) -> Network {
+    let mut network = Network::new(Profile::Lan, seed);
+    network.config.long_absence = s(600);
+    network.grow(count, s(5))
+}
+
+fn claim(network: &Network, of: usize, verdict: Verdict) -> Update {
+    let record = network.record(of).version();
+    Update::Claim(Claim {
+        id: network.id(of),
+        generation: record.generation,
+        incarnation: record.incarnation,
+        verdict,
+        by: network.id(0),
+        phi_tenths: 90,
+    })
+}
+
+fn downs(network: &Network, of: usize) -> usize {
+    network.accusations(of).iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count()
+}
+
+/// A laptop that was away for weeks, and two halves that have convicted each other.
+#[test]
+fn members_find_each_other_after_a_long_absence() {
+    for (count, seeds) in [(4, 5), (10, 3)] {
+        let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| *n < 3 || *n < count / 2);
+        for seed in 0..seeds {
+            let mut network = impatient(seed, count);
+            network.part(&left, &right);
+            network.run(s(HOUR / 2));
+            for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
+                assert_eq!([network.state(l, r), network.state(r, l)], [Some(State::Down); 2]);
+            }
+            network.cut.clear();
+            let back = network.wait_for(s(15 * 60), Network::is_complete);
+            assert!(back <= s(13 * 60), "{back:?}");
+            network.run(s(60));
+            assert!(network.is_complete());
+            let digest = network.membership(0).digest();
+            assert!(network.running().iter().all(|n| network.membership(*n).digest() == digest));
+            assert!(
+                network
+                    .running()
+                    .iter()
+                    .all(|n| network.membership(*n).record().version().generation.get() == 1)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_member_that_is_away_is_dialled_rarely() {
+    let (mut alone, friend, now) =
+        alone_with_a_memory(Config { long_absence: s(600), ..Config::new(overlay()) });
+    let mut dials = Vec::new();
+    run(&mut alone, now, now + s(6 * HOUR), |alone, at, output| {
+        if let Output::Dial { peer, .. } = output {
+            dials.push(at);
+            alone.handle(at, Input::DialFailed { peer, why: DialFailure::TimedOut });
+        }
+    });
+    assert_eq!(alone.member(now + s(6 * HOUR), &friend).unwrap().offline_for, Some(s(6 * HOUR)));
+    let gap = |from: u64, to: u64| {
+        let gaps: Vec<_> =
+            dials.windows(2).filter(|d| d[0] >= now + s(from) && d[1] <= now + s(to)).collect();
+        gaps.iter().map(|d| d[1].since(d[0])).max().unwrap()
+    };
+    assert!(gap(0, 600) <= s(76), "a minute at first");
+    assert!((s(450)..=s(751)).contains(&gap(2 * HOUR, 6 * HOUR)), "to ten minutes");
+}
+
+/// Four members, of which 1 is stopped and 2 is down.
+fn mostly_offline(seed: u64) -> Network {
+    let mut network = Network::new(Profile::Lan, seed);
+    network.admins.insert(0);
+    let mut network = network.grow(4, s(5));
+    network.handle(1, Input::Stop);
+    network.run(s(1));
+    network.kill(1);
+    network.kill(2);
+    network.run(s(10));
+    network
+}
+
+/// Node `n`, invited by node 0.
+fn invitee(n: usize) -> Identity {
+    let admin = as_admin(identity(0, 1));
+    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(n).id(), Role::Member, None).unwrap();
+    Identity { grant, ..identity(n, 1) }
+}
+
+#[test]
+fn a_newcomer_learns_of_offline_members_and_never_takes_them_for_alive() {
+    for inviter_has_restarted in [false, true] {
+        let mut network = mostly_offline(1);
+        network.kill(3);
+        if inviter_has_restarted {
+            network.kill(0);
+            network.restart(0, 0);
+        }
+        network.run(s(60));
+        let newcomer = network.add_as(invitee(4));
+        assert!(!network.membership(newcomer).knows_all_members());
+        network.seed(newcomer, 0);
+        network.wait_for(s(1), |network| network.membership(newcomer).knows_all_members());
+        let states = [1, 2].map(|n| network.state(newcomer, n));
+        assert_eq!(states, [Some(State::Stopped), Some(State::Down)]);
+        assert_eq!(network.membership(newcomer).records().count(), 5);
+        network.run(s(60));
+        let offline = [network.id(1), network.id(2)];
+        let is_sign_of_life = |(_, n, event): &(Moment, usize, Event)| {
+            *n == newcomer && matches!(event, Event::Alive { id, .. } if offline.contains(id))
+        };
+        assert!(!network.events.iter().any(is_sign_of_life));
+        assert_eq!(network.membership(newcomer).digest(), network.membership(0).digest());
+    }
+}
+
+#[test]
+fn a_newcomer_that_restarts_before_it_has_the_list_still_lacks_it() {
+    let mut network = mostly_offline(2);
+    let newcomer = network.add_as(invitee(4));
+    network.tell(newcomer, 0, Update::Record(network.record(0)));
+    network.cut.extend([(newcomer, 0), (newcomer, 3)]);
+    network.run(s(30));
+    network.kill(newcomer);
+    network.restart(newcomer, 4);
+    assert_eq!(network.membership(newcomer).records().count(), 2);
+    assert!(!network.membership(newcomer).knows_all_members());
+}
+
+#[test]
+fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards() {
+    for says_goodbye in [false, true] {
+        let mut network = Network::grown(Profile::Lan, 3, 4, s(5));
+        network.part(&[0, 1, 4], &[2, 3]);
+        network.add(4);
+        network.seed(4, 0);
+        network.run(s(5));
+        if says_goodbye {
+            network.handle(4, Input::Stop);
+            network.run(s(1));
+        }
+        network.kill(4);
+        network.run(s(5));
+        network.cut.clear();
+        let expected = Some(if says_goodbye { State::Stopped } else { State::Down });
+        network.wait_for(s(90), |network| (0..4).all(|n| network.state(n, 4) == expected));
+    }
+}
+
+#[test]
+fn two_members_that_stopped_together_find_each_other_again() {
+    let mut network = Network::grown(Profile::Lan, 4, 2, s(5));
+    (0..2).for_each(|n| network.handle(n, Input::Stop));
+    network.run(s(1));
+    (0..2).for_each(|n| network.kill(n));
+    (0..2).for_each(|n| network.restart(n, n));
+    network.wait_for(s(2), Network::is_complete);
+}
+
+#[test]
+fn the_time_offline_is_summed_over_restarts_and_ends_with_a_return() {
+    let mut network = mostly_offline(5);
+    let hours =
+        |network: &Network| network.belief(0, 1).unwrap().offline_for.map(|time| time.as_secs() / HOUR);
+    network.kill(3);
+    network.run(s(2 * HOUR));
+    network.handle(0, Input::Stop);
+    network.run(s(1));
+    network.kill(0);
+    network.run(s(100 * HOUR));
+    network.restart(0, 0);
+    network.run(s(HOUR));
+    assert_eq!(hours(&network), Some(3), "only while this node ran");
+    network.restart(1, 1);
+    network.run(s(2));
+    assert_eq!(hours(&network), None);
+}
+
+#[test]
+fn a_goodbye_survives_a_restart() {
+    let mut network = impatient(1, 3);
+    for n in [1, 2] {
+        network.handle(n, Input::Stop);
+        network.run(s(3));
+        network.kill(n);
+    }
+    network.kill(0);
+    network.events.clear();
+    network.restart(0, 0);
+    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "{}", network.describe());
+    let frames = network.frames;
+    network.run(s(300));
+    assert_eq!(network.frames, frames);
+    assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
+    network.tell(0, 2, Update::Record(record(1, 1, 1)));
+    assert_eq!(network.state(0, 1), Some(State::Stopped), "old news does not bring it back");
+    network.run(s(2 * HOUR));
+    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "no timer removes a member");
+}
+
+#[test]
+fn a_false_claim_about_a_connected_member_is_checked_first() {
+    for count in [3, 5, 12] {
+        for seed in 0..10 {
+            let mut network = Network::grown(Profile::Lan, seed, count, s(5) + ms(seed * 171));
+            for _ in 0..5 {
+                let update = claim(&network, 2, Verdict::Down);
+                (1..count).filter(|n| *n != 2).for_each(|n| network.tell(n, 0, update.clone()));
+                network.run(s(2));
+            }
+            assert_eq!(downs(&network, 2), 0, "{:?}", network.accusations(2));
+            assert!(network.is_complete(), "{}", network.describe());
+            assert!(network.belief(1, 2).unwrap().incarnation.get() > 1, "it refuted");
+            let (running, accused) = (network.running(), network.id(2));
+            let mut all = running.iter().map(|n| network.membership(*n));
+            assert!(all.all(|this| this.detector.held_claim(&this.view, &accused).is_none()));
+        }
+    }
+}
+
+#[test]
+fn many_false_claims_at_once_convict_no_member() {
+    let mut network = Network::grown(Profile::Lan, 1, 80, s(5));
+    let lies: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
+    let (from, message) = (network.id(0), Message::News(lies));
+    network.handle(1, Input::Message { from, message });
+    network.run(s(20));
+    assert!((2..80).all(|n| downs(&network, n) == 0));
+    assert!(network.is_complete());
+}
+
+#[test]
+fn a_true_claim_shortens_our_own_detection() {
+    for seed in 0..5 {
+        let mut network = Network::grown(Profile::Lan, seed, 6, s(10));
+        network.vanish(2);
+        network.run(ms(300));
+        let update = claim(&network, 2, Verdict::Down);
+        network.tell(1, 0, update);
+        let believed = network.wait_for(s(5), |n| n.state(1, 2) == Some(State::Down));
+        assert!((ms(20)..s(2)).contains(&believed), "{believed:?}");
+        network.run(s(2));
+        assert!(network.running().iter().all(|&n| network.state(n, 2) == Some(State::Down)));
+    }
+}
+
+#[test]
+fn repeated_accusations_are_refuted_a_few_times_a_second() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let before = network.membership(2).record().version().incarnation.get();
+    for _ in 0..1_000 {
+        let update = claim(&network, 2, Verdict::Suspect);
+        network.tell(2, 0, update);
+        network.run(ms(10));
+    }
+    let last = network.membership(2).record().version().incarnation.get();
+    assert!((20..=40).contains(&(last - before)), "{} in ten seconds", last - before);
+    network.run(s(1));
+    let record = network.membership(2).record().version();
+    assert_eq!(record.incarnation.get(), last + 1, "the last one too");
+    assert!(network.is_complete());
+}
+
+/// A node that starts alone and remembers one member.
+fn alone_with_a_memory(config: Config) -> (Membership, NodeId, Moment) {
+    let now = Moment::from_millis(1);
+    let friend = record(1, 1, 1);
+    let members = vec![StoredMember { record: friend.clone(), offline_for: s(0) }];
+    let recovered = StoredMembers { members, ..StoredMembers::default() };
+    (Membership::new(config, identity(0, 1), recovered, 1, now), friend.id(), now)
+}
+
+fn run(
+    alone: &mut Membership,
+    mut now: Moment,
+    end: Moment,
+    mut output: impl FnMut(&mut Membership, Moment, Output),
+) {
+    loop {
+        while let Some(out) = alone.poll_output() {
+            output(alone, now, out);
+        }
+        match alone.next_deadline().filter(|at| *at <= end) {
+            Some(at) => now = now.max(at),
+            None => break,
+        }
+        alone.handle(now, Input::Tick);
+    }
+}
+
+#[test]
+fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
+    let (mut alone, from, mut now) = alone_with_a_memory(Config::new(overlay()));
+    let mut pages: Vec<(Moment, u64)> = Vec::new();
+    let mut note = |at: Moment, output: Output| match output {
+        Output::Store { members, .. } => {
+            pages.push((at, members.members[0].record.version().incarnation.get()))
+        }
+        Output::Departed => pages.push((at, 0)),
+        _ => {}
+    };
+    let say = |alone: &mut Membership, now, incarnation: u64| {
+        let message = Message::News(vec![Update::Record(record(1, 1, incarnation))]);
+        alone.handle(now, Input::Message { from, message });
+    };
+    alone.handle(now, Input::Connected { peer: from });
+    for incarnation in 2..=302 {
+        say(&mut alone, now, incarnation);
+        run(&mut alone, now, now + ms(10), |_, at, out| note(at, out));
+        now += ms(10);
+    }
+    run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
+    now += ms(1_200);
+    // The last record before the process exits.
+    (303..=305).for_each(|incarnation| say(&mut alone, now, incarnation));
+    alone.handle(now, Input::Stop);
+    run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));
+    let [rest @ .., (_, last), (_, 0)] = &pages[..] else { panic!("{pages:?}") };
+    assert_eq!(*last, 305);
+    assert!((4..=6).contains(&rest.len()), "{pages:?}");
+    assert!(rest.windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{pages:?}");
+    assert_eq!(rest[rest.len() - 1].1, 302, "{pages:?}");
+}

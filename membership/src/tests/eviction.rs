@@ -1,0 +1,182 @@
+//! Evictions, and grants for present members.
+
+use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
+use crate::*;
+use chinwag_base::{Eviction, Grant, Notice, Role, WallTime};
+use std::sync::Arc;
+
+const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
+
+/// `count` nodes, the first of which is an admin.
+fn grown(seed: u64, count: usize) -> Network {
+    let mut network = Network::new(Profile::Lan, seed);
+    network.admins.insert(0);
+    network.grow(count, s(5))
+}
+
+fn eviction(by: &Identity, of: usize) -> Arc<Notice> {
+    let eviction =
+        Eviction::by_admin(&by.keypair, by.grant.clone(), keypair(of).id(), identity(of, 1).name, NOW);
+    Arc::new(Notice::Eviction(eviction.unwrap()))
+}
+
+fn founder() -> Identity {
+    as_admin(identity(0, 1))
+}
+
+fn grant(by: &Identity, of: usize, role: Role) -> Grant {
+    Grant::by_admin(&by.keypair, &by.grant, keypair(of).id(), role, None).unwrap()
+}
+
+fn evict(network: &mut Network, of: usize) {
+    network.handle(0, Input::Notices(vec![eviction(&founder(), of)]));
+}
+
+fn evictions(network: &Network, of: usize) -> usize {
+    let gone = network.id(of);
+    let is_told = |event: &Event| matches!(event, Event::Evicted { id, .. } if *id == gone);
+    network.events.iter().filter(|(.., event)| is_told(event)).count()
+}
+
+#[test]
+fn an_evicted_member_is_out_everywhere_within_a_second_and_stays_out() {
+    for seed in 0..5 {
+        let mut network = grown(seed, 30);
+        let gone = network.id(7);
+        evict(&mut network, 7);
+        let is_out = |network: &Network| {
+            let others = network.running().into_iter().filter(|n| *n != 7);
+            others
+                .into_iter()
+                .all(|n| network.state(n, 7).is_none() && !network.membership(n).is_connected(&gone))
+        };
+        let informed = |network: &Network| {
+            let admin = network.membership(0);
+            admin.connected().all(|peer| admin.informed().contains(&peer))
+        };
+        network.wait_for(s(1), |network| is_out(network) && informed(network));
+        network.run(s(30));
+        assert!(network.membership(7).eviction().is_some(), "it knows");
+        network.restart(7, 7);
+        network.seed(7, 3);
+        network.run(s(60));
+        assert!(is_out(&network));
+        assert_eq!(evictions(&network, 7), 30, "one event on each member, and one on the node itself");
+        network.restart(3, 3);
+        assert!(is_out(&network), "also after a restart");
+    }
+}
+
+#[test]
+fn a_member_that_was_away_learns_of_an_eviction_at_its_first_contact() {
+    let mut network = grown(1, 5);
+    network.kill(3);
+    network.run(s(1));
+    evict(&mut network, 4);
+    network.run(s(20));
+    // The evicted one is the first to greet the member that returns.
+    network.cut.extend([0, 1, 2].into_iter().flat_map(|n| [(n, 3), (3, n)]));
+    network.restart(3, 3);
+    network.run(s(2));
+    network.cut.clear();
+    let gone = network.id(4);
+    network.wait_for(s(60), |network| network.membership(3).roll().eviction(&gone).is_some());
+    assert!(!network.membership(3).is_connected(&gone) && network.state(3, 4).is_none());
+}
+
+#[test]
+fn an_eviction_survives_lost_frames() {
+    let mut network = grown(2, 12);
+    network.loss = 0.5;
+    evict(&mut network, 7);
+    let others: Vec<usize> = network.running().into_iter().filter(|n| *n != 7).collect();
+    network.wait_for(s(30), |network| others.iter().all(|n| network.state(*n, 7).is_none()));
+}
+
+#[test]
+fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
+    let mut network = Network::new(Profile::Lan, 3);
+    network.admins.insert(0);
+    let mut network = network.grow(3, s(5));
+    let beta = Identity { grant: grant(&founder(), 1, Role::Admin), ..identity(1, 1) };
+    for n in [3, 4] {
+        let invitee = Identity { grant: grant(&beta, n, Role::Member), ..identity(n, 1) };
+        network.add_as(invitee);
+        network.seed(n, 2);
+    }
+    network.run(s(5));
+    assert!(network.is_complete());
+
+    let kept = Arc::new(Notice::Grant(grant(&founder(), 3, Role::Member)));
+    network.handle(0, Input::Notices(vec![kept, eviction(&founder(), 1)]));
+    network.run(s(5));
+    assert_eq!([1, 3, 4].map(|n| network.state(2, n)), [None, Some(State::Alive), None]);
+    let id = network.id(0);
+    assert_eq!(network.record(3).grant().signer(), id, "it shows the new grant");
+    network.restart(3, 3);
+    network.run(s(5));
+    assert_eq!(network.state(2, 3), Some(State::Alive), "also after a restart with the old one");
+}
+
+#[test]
+fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
+    let mut network = grown(4, 1);
+    for n in [1, 2] {
+        network.add_as(Identity { grant: grant(&founder(), n, Role::Member), ..identity(n, 1) });
+        network.seed(n, 0);
+    }
+    network.run(s(5));
+    assert!(network.is_complete());
+    // A refusal at admission contains only the eviction.
+    let by_root = Eviction::by_root(&root(), network.id(0), identity(0, 1).name, NOW);
+    network.handle(0, Input::Notices(vec![Arc::new(Notice::Eviction(by_root))]));
+    assert_eq!([0, 1, 2].map(|n| evictions(&network, n)), [1, 0, 0]);
+}
+
+#[test]
+fn a_forged_notice_is_refused() {
+    let mut network = grown(5, 3);
+    let member = identity(1, 1);
+    assert!(
+        Eviction::by_admin(&member.keypair, member.grant, network.id(2), identity(2, 1).name, NOW).is_err()
+    );
+    let elsewhere = Eviction::by_root(&keypair(9), network.id(2), identity(2, 1).name, NOW);
+    let from = network.id(1);
+    let message = Message::Notices(vec![Arc::new(Notice::Eviction(elsewhere))]);
+    network.handle(0, Input::Message { from, message });
+    assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
+    assert_eq!(network.state(0, 2), Some(State::Alive));
+    let by_root = Eviction::by_root(&root(), network.id(2), identity(2, 1).name, NOW);
+    network.handle(0, Input::Notices(vec![Arc::new(Notice::Eviction(by_root))]));
+    network.run(ms(500));
+    assert_eq!(network.state(1, 2), None, "the root evicts");
+}
+
+#[test]
+fn a_guest_is_out_when_its_time_is_over_until_it_is_prolonged() {
+    let mut network = grown(6, 3);
+    let until = |ms| {
+        let by = founder();
+        let grant =
+            Grant::by_admin(&by.keypair, &by.grant, keypair(3).id(), Role::Member, Some(NOW.plus_ms(ms)));
+        grant.unwrap()
+    };
+    let guest = Identity { grant: until(5_000), ..identity(3, 1) };
+    network.add_as(guest);
+    network.seed(3, 0);
+    let tell_time = |network: &mut Network, ms| {
+        (0..4).for_each(|n| network.handle(n, Input::Wall(NOW.plus_ms(ms))));
+        network.run(s(5));
+    };
+    tell_time(&mut network, 0);
+    assert!(network.is_complete());
+    tell_time(&mut network, 5_000);
+    assert_eq!([0, 1, 2].map(|n| network.state(n, 3)), [None; 3]);
+    assert!(!network.membership(0).is_connected(&network.id(3)));
+    tell_time(&mut network, 4_000);
+    assert!(network.is_complete(), "a clock that is set right admits it again");
+    tell_time(&mut network, 5_000);
+    network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(until(60_000)))]));
+    network.run(s(10));
+    assert!(network.is_complete(), "{}", network.describe());
+}

@@ -1,0 +1,354 @@
+//! Forged records, incarnation jumps, old records, duplicate names, and random frames.
+
+use crate::tests::network::{Network, World, identity, keypair, overlay, record, root, s};
+use crate::*;
+use chinwag_base::{
+    Core, Digest, Generation, Grant, GrantError, Incarnation, Keypair, Moment, NodeId, OverlayId, Role,
+};
+use proptest::prelude::*;
+use std::sync::Arc;
+
+fn grant(n: usize) -> Grant {
+    identity(n, 1).grant
+}
+
+fn statement(n: usize, generation: u64, incarnation: u64) -> Statement {
+    record(n, generation, incarnation).statement().clone()
+}
+
+/// Node 1's error for a record relayed by node 0.
+fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<RecordError> {
+    network.events.clear();
+    network.tell(1, 0, Update::Record(record.into()));
+    network.events.iter().find_map(|(_, n, e)| match e {
+        Event::RecordRefused { why, .. } if *n == 1 => Some(*why),
+        _ => None,
+    })
+}
+
+/// Otherwise an updated daemon would forget the addresses of all members that aren't updated yet.
+#[test]
+fn members_of_an_older_version_stay_known() {
+    let supports = |protocols| {
+        let statement = Statement { protocols, ..statement(2, 1, 1) };
+        Record::sign_statement(&keypair(2), grant(2), statement).verify(overlay())
+    };
+    assert_eq!(supports((1, 1)), Ok(()));
+    assert_eq!(supports((u16::MAX, u16::MAX)), Err(RecordError::Protocol));
+}
+
+#[test]
+fn only_a_members_own_record_is_accepted() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let signed_by_another = Record::sign_statement(&keypair(0), grant(2), statement(2, 1, 9));
+    assert_eq!(refusal(&mut network, signed_by_another), Some(RecordError::Forged));
+    let borrowed = Record::sign_statement(&keypair(9), grant(2), statement(9, 1, 1));
+    assert_eq!(refusal(&mut network, borrowed), Some(RecordError::Grant(GrantError::Borrowed)));
+
+    let stranger = Keypair::from_secret([3; 32]);
+    let foreign = Grant::by_root(&stranger, keypair(9).id(), Role::Member);
+    let self_made = Record::sign_statement(&keypair(9), foreign.clone(), statement(9, 1, 1));
+    assert_eq!(refusal(&mut network, self_made), Some(RecordError::Grant(GrantError::Foreign)));
+    let elsewhere = Statement { overlay: OverlayId::of_root(&stranger.id()), ..statement(9, 1, 1) };
+    let elsewhere = Record::sign_statement(&keypair(9), foreign, elsewhere);
+    assert_eq!(refusal(&mut network, elsewhere), Some(RecordError::Foreign));
+
+    let farewell = Statement { standing: Standing::Stopped, ..statement(2, 1, 9) };
+    let retired = Record::sign_statement(&keypair(0), grant(2), farewell);
+    assert_eq!(refusal(&mut network, retired), Some(RecordError::Forged));
+    assert_eq!(network.state(1, 2), Some(State::Alive));
+    assert!(network.is_complete());
+    assert_eq!(refusal(&mut network, record(9, 1, 1)), None, "what is right is believed");
+}
+
+#[test]
+fn incarnations_rise_by_bounded_steps() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    assert_eq!(refusal(&mut network, record(2, 1, 1 << 20)), Some(RecordError::Jump));
+    assert_eq!(refusal(&mut network, record(9, 1, u64::MAX)), Some(RecordError::Jump));
+    // An accusation of an incarnation that never existed doesn't raise the accused's incarnation.
+    let claim = Claim {
+        id: network.id(1),
+        generation: Generation::new(1),
+        incarnation: Incarnation::new(u64::MAX),
+        verdict: Verdict::Down,
+        by: network.id(0),
+        phi_tenths: 80,
+    };
+    network.tell(1, 0, Update::Claim(claim));
+    assert!(network.belief(1, 1).unwrap().incarnation.get() < 100);
+}
+
+#[test]
+fn an_old_record_does_not_revive_a_member() {
+    let mut network = Network::grown(Profile::Lan, 1, 4, s(5));
+    let old = network.membership(3).record().clone();
+    network.kill(3);
+    network.run(s(5));
+    network.tell(1, 0, Update::Record(old));
+    assert_eq!(network.state(1, 3), Some(State::Down));
+    network.restart(3, 3);
+    network.run(s(5));
+    assert_eq!(network.state(1, 3), Some(State::Alive), "a real return has a new generation");
+}
+
+#[test]
+fn a_peer_cannot_make_a_live_member_offline_with_its_record() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    network.tell(1, 0, Update::Offline(network.record(2)));
+    network.tell(1, 0, Update::Offline(record(2, 1, 9)));
+    assert_eq!(network.state(1, 2), Some(State::Alive));
+    let forged = Record::sign_statement(&keypair(0), grant(9), statement(9, 1, 1));
+    network.tell(1, 0, Update::Offline(Arc::new(forged)));
+    assert_eq!(network.membership(1).records().count(), 3);
+}
+
+#[test]
+fn a_duplicate_name_is_reported_and_both_members_stay() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let twin = Statement { name: "node-2".parse().unwrap(), ..statement(9, 1, 1) };
+    network.tell(1, 0, Update::Record(Arc::new(Record::sign_statement(&keypair(9), grant(9), twin))));
+    assert!(network.events.iter().any(|(_, n, e)| *n == 1 && matches!(e, Event::NameConflict { .. })));
+    assert!(network.belief(1, 2).unwrap().name_conflict);
+    assert!(!network.belief(1, 0).unwrap().name_conflict);
+}
+
+#[test]
+fn a_second_life_under_our_key_is_an_error() {
+    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    network.tell(1, 0, Update::Record(record(1, 7, 1)));
+    let generation = Generation::new(7);
+    assert!(network.events.iter().any(|(_, n, e)| *n == 1 && *e == Event::Conflict { generation }));
+}
+
+#[test]
+fn a_restored_home_below_the_remembered_generation_is_outdated_and_no_twin() {
+    for pause in [s(0), s(60)] {
+        let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+        network.kill(1);
+        network.restart_at(1, 1, 1_000);
+        network.run(s(5));
+        network.kill(1);
+        network.run(pause);
+        network.restart_at(1, 1, 2);
+        network.run(s(5));
+        let has = |event: Event| network.events.iter().any(|(_, n, e)| *n == 1 && *e == event);
+        let generation = Generation::new(1_000);
+        assert!(has(Event::Outdated { generation }) && !has(Event::Conflict { generation }), "{pause:?}");
+        network.kill(1);
+        network.restart_at(1, 1, 1_001);
+        network.wait_for(s(10), Network::is_complete);
+    }
+}
+
+#[test]
+fn estimated_weights_bound_what_is_encoded() {
+    let root = root();
+    let admin = keypair(1);
+    let own = Grant::by_root(&root, admin.id(), Role::Admin);
+    let longest = Grant::by_admin(&admin, &own, keypair(2).id(), Role::Member, None).unwrap();
+    let word = "w".repeat(64);
+    let statement = Statement {
+        name: "n".repeat(63).parse().unwrap(),
+        addresses: vec!["/ip6/2001:db8:ffff:ffff:ffff:ffff:ffff:ffff/udp/65535/quic-v1".parse().unwrap(); 16],
+        tags: (0..4).map(|n| (format!("{n}{}", &word[1..]), word.clone())).collect(),
+        stall_mean_ms: u32::MAX,
+        protocols: (0, u16::MAX),
+        ..statement(2, u64::MAX, INCARNATION_MAX)
+    };
+    let record = Arc::new(Record::sign_statement(&keypair(2), longest, statement));
+    let version = Version { state: State::Stopped, ..record.version() };
+    let id = record.id();
+    let claim = Claim {
+        id,
+        generation: version.generation,
+        incarnation: Incarnation::new(u64::MAX),
+        verdict: Verdict::Down,
+        by: id,
+        phi_tenths: u16::MAX,
+    };
+    let news =
+        vec![Update::Record(record.clone()), Update::Claim(claim), Update::Brief(Brief { id, version })];
+    let digest = Digest::of("t", b"t");
+    let (sequence, nonce) = (u64::MAX, u64::MAX);
+    for message in [
+        Message::Ping(Ping {
+            sequence,
+            purpose: Purpose::Check,
+            belief: Some(version),
+            digest,
+            news: news.clone(),
+        }),
+        Message::Ack(Ack {
+            sequence,
+            next_ms: Some(u32::MAX),
+            belief: Some(version),
+            digest,
+            news: news.clone(),
+        }),
+        Message::Verify(Verify { subject: id, nonce }),
+        Message::Finding(Finding { subject: id, nonce, found: Found::Refused }),
+        Message::News(news),
+        Message::Want(vec![id; 300]),
+        Message::Hello(Hello { record, digest, roll: digest, newcomer: true }),
+        Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], roll: digest }),
+        Message::Parts(Parts {
+            bits: 10,
+            parts: vec![1_000; 300],
+            members: vec![Brief { id, version }; 300],
+        }),
+    ] {
+        let bytes = chinwag_base::codec::encode(&message);
+        assert!(bytes.len() <= message.weight(), "{} > {}: {message:?}", bytes.len(), message.weight());
+        let decoded: Message = chinwag_base::codec::decode::<{ 1 << 20 }, _>(&bytes).unwrap();
+        assert_eq!(decoded, message);
+    }
+}
+
+#[test]
+fn a_record_with_an_invalid_tag_is_refused() {
+    let signed = |tags: &[(&str, &str)]| {
+        let honest = record(1, 1, 1);
+        let tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let statement = Statement { tags, ..honest.statement().clone() };
+        Record::sign_statement(&keypair(1), honest.grant().clone(), statement).verify(overlay())
+    };
+    assert_eq!(signed(&[("role", "db")]), Ok(()));
+    for tag in [("x", "1 role=db"), ("a b", "c"), ("", "c"), ("x", "\u{1b}[2J"), ("x", &"w".repeat(65))] {
+        assert_eq!(signed(&[tag]), Err(RecordError::Tags), "{tag:?}");
+    }
+}
+
+#[test]
+fn a_record_of_a_common_member_fits_a_probe_frame_twice() {
+    assert!(2 * record(1, 1 << 60, 5).weight() < 1_000, "{}", record(1, 1 << 60, 5).weight());
+}
+
+/// Ids, mostly of members, including this node's.
+fn any_id() -> impl Strategy<Value = NodeId> {
+    (0usize..6).prop_map(|n| if n == 5 { NodeId::from_bytes([9; 32]) } else { keypair(n).id() })
+}
+
+fn any_version() -> impl Strategy<Value = Version> {
+    (prop_oneof![0u64..4, any::<u64>()], prop_oneof![0u64..9, any::<u64>()], 0usize..4).prop_map(
+        |(g, i, s)| Version {
+            generation: Generation::new(g),
+            incarnation: Incarnation::new(i),
+            state: [State::Alive, State::Suspect, State::Down, State::Stopped][s],
+        },
+    )
+}
+
+fn any_update() -> impl Strategy<Value = Update> {
+    prop_oneof![
+        (0usize..6, any_version(), any::<u32>(), 0usize..6).prop_map(|(n, v, stall, signer)| {
+            let statement = Statement {
+                incarnation: v.incarnation,
+                standing: if v.state == State::Stopped { Standing::Stopped } else { Standing::Alive },
+                stall_mean_ms: stall,
+                ..statement(n, v.generation.get(), 0)
+            };
+            // Half of them have a valid signature.
+            let signer = if signer < 3 { n } else { signer };
+            Update::Record(Arc::new(Record::sign_statement(&keypair(signer), grant(n), statement)))
+        }),
+        (any_id(), any_version()).prop_map(|(id, version)| Update::Brief(Brief { id, version })),
+        (any_id(), any_version(), any_id(), any::<u16>()).prop_map(|(id, v, by, phi_tenths)| Update::Claim(
+            Claim {
+                id,
+                generation: v.generation,
+                incarnation: v.incarnation,
+                verdict: if v.state == State::Down { Verdict::Down } else { Verdict::Suspect },
+                by,
+                phi_tenths,
+            }
+        )),
+    ]
+}
+
+fn any_message() -> impl Strategy<Value = Message> {
+    let news = || prop::collection::vec(any_update(), 0..4);
+    let digest = || any::<u8>().prop_map(|n| Digest::of("t", &[n]));
+    let belief = || prop::option::of(any_version());
+    let found = (0usize..3).prop_map(|n| [Found::Life, Found::Silent, Found::Refused][n]);
+    prop_oneof![
+        (any::<u64>(), any::<bool>(), belief(), digest(), news()).prop_map(
+            |(sequence, turn, belief, digest, news)| {
+                let purpose = if turn { Purpose::Observe } else { Purpose::Check };
+                Message::Ping(Ping { sequence, purpose, belief, digest, news })
+            }
+        ),
+        (0u64..40, any::<Option<u32>>(), belief(), digest(), news()).prop_map(
+            |(sequence, next_ms, belief, digest, news)| Message::Ack(Ack {
+                sequence,
+                next_ms,
+                belief,
+                digest,
+                news
+            })
+        ),
+        (any_id(), any::<u64>()).prop_map(|(subject, nonce)| Message::Verify(Verify { subject, nonce })),
+        (any_id(), any::<u64>(), found).prop_map(|(subject, nonce, found)| Message::Finding(Finding {
+            subject,
+            nonce,
+            found
+        })),
+        news().prop_map(Message::News),
+        prop::collection::vec(any_id(), 0..9).prop_map(Message::Want),
+        (any_update(), digest(), any::<bool>()).prop_filter_map("a record", |(update, digest, newcomer)| {
+            match update {
+                Update::Record(record) => {
+                    Some(Message::Hello(Hello { record, digest, roll: digest, newcomer }))
+                }
+                _ => None,
+            }
+        }),
+        (any::<u8>(), prop::collection::vec(any::<u64>(), 0..9))
+            .prop_map(|(bits, parts)| Message::Summary(Summary { bits, parts, roll: Digest::EMPTY })),
+        (0u8..4).prop_map(|bits| Message::Summary(Summary {
+            bits,
+            parts: vec![1; 1 << bits],
+            roll: Digest::EMPTY
+        })),
+        (
+            0u8..20,
+            prop::collection::vec(any::<u16>(), 0..3),
+            prop::collection::vec((any_id(), any_version()), 0..9)
+        )
+            .prop_map(|(bits, parts, members)| Message::Parts(Parts {
+                bits,
+                parts,
+                members: members.into_iter().map(|(id, version)| Brief { id, version }).collect(),
+            })),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_frame_makes_a_membership_panic_or_lose_itself(
+        frames in prop::collection::vec((any_id(), any_message(), 0u64..3_000), 1..40)
+    ) {
+        let me = identity(0, 2);
+        let id = me.keypair.id();
+        let mut now = Moment::from_millis(1);
+        let mut membership = Membership::new(Config::new(overlay()), me, StoredMembers::default(), 1, now);
+        for (from, message, wait) in frames {
+            if from != id {
+                membership.handle(now, Input::Connected { peer: from });
+            }
+            membership.handle(now, Input::Message { from, message });
+            now += std::time::Duration::from_millis(wait);
+            while membership.next_deadline().is_some_and(|at| at <= now) {
+                let at = membership.next_deadline().unwrap();
+                membership.handle(at, Input::Tick);
+                while membership.poll_output().is_some() {}
+            }
+        }
+        let own = membership.member(now, &id).unwrap();
+        prop_assert_eq!(own.state, State::Alive);
+        prop_assert!(own.incarnation.get() <= INCARNATION_MAX);
+        prop_assert!(membership.members(now).all(|m| m.phi.is_finite()));
+    }
+}

@@ -1,0 +1,81 @@
+//! A machine that is cut off says so, and a machine whose peers are gone does not.
+
+use crate::tests::network::{Network, World, ms, s};
+use crate::{Input, Isolation, Profile};
+use chinwag_base::Address;
+
+impl Network {
+    fn isolation(&self, n: usize) -> Option<Isolation> {
+        self.membership(n).isolation(self.now())
+    }
+}
+
+fn grown(count: usize) -> Network {
+    Network::grown(Profile::Lan, 1, count, s(10))
+}
+
+#[test]
+fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
+    for count in [3, 4, 8] {
+        let mut network = grown(count);
+        assert!((0..count).all(|n| network.isolation(n).is_none()));
+        let others: Vec<usize> = (1..count).collect();
+        network.part(&[0], &others);
+        let took = network.wait_for(s(10), |n| n.isolation(0).is_some());
+        assert!(
+            took > s(6),
+            "{count} nodes: it was said before a death could have been detected, after {took:?}"
+        );
+        // Long after all of them have been given up, it is still this machine.
+        for _ in 0..60 {
+            let found = network.isolation(0).unwrap();
+            assert!(found.is_offline && found.missed == count - 1, "{found:?}");
+            assert!(others.iter().all(|&n| network.isolation(n).is_none()));
+            network.run(s(2));
+        }
+        network.cut.clear();
+        network.wait_for(s(90), |n| n.isolation(0).is_none());
+    }
+}
+
+#[test]
+fn of_two_members_neither_can_tell_which_is_gone() {
+    let mut network = grown(2);
+    network.vanish(1);
+    network.run(s(12));
+    let found = network.isolation(0).unwrap();
+    assert!(!found.is_offline && found.first == network.id(1) && found.silent > s(8), "{found:?}");
+    // Without an address but loopback it is this machine.
+    let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
+    network.handle(0, Input::Addresses(loopback));
+    assert!(network.isolation(0).unwrap().is_offline);
+    network.handle(0, Input::Addresses(vec!["/ip4/172.17.0.1/tcp/7171".parse().unwrap()]));
+    assert!(network.isolation(0).unwrap().is_offline, "a bridge to containers is no network");
+}
+
+#[test]
+fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
+    let mut killed = grown(4);
+    (1..4).for_each(|n| killed.kill(n));
+    let mut left = grown(4);
+    (1..4).for_each(|n| left.handle(n, Input::Stop));
+    for network in [&mut killed, &mut left] {
+        for _ in 0..100 {
+            network.run(ms(200));
+            assert_eq!(network.isolation(0), None);
+        }
+    }
+}
+
+#[test]
+fn a_machine_that_slept_is_not_offline_when_it_wakes() {
+    let mut network = grown(4);
+    network.pause(0);
+    network.run(s(3_600));
+    network.resume(0);
+    assert_eq!(network.isolation(0), None);
+    for _ in 0..50 {
+        network.run(ms(200));
+        assert_eq!(network.isolation(0), None, "it finds back at once");
+    }
+}

@@ -1,0 +1,12 @@
+//! Scenario tests with several memberships.
+
+mod absence;
+mod basics;
+mod eviction;
+mod faults;
+mod hostile;
+mod isolation;
+mod leaving;
+mod nat;
+pub(crate) mod network;
+mod scale;

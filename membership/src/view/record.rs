@@ -1,0 +1,240 @@
+//! A member's signed statement about itself.
+//!
+//! A record is signed by its subject and carries the subject's grant, so a relay can't invent, resurrect, rename or
+//! retire a member. Suspicion and death are claims of other members; only the subject can refute them, with a record of
+//! the next incarnation.
+
+use crate::config::{Config, Identity};
+use crate::view::version::{State, Version};
+use chinwag_base::limits::ADDRESSES_MAX;
+use chinwag_base::tag;
+use chinwag_base::{
+    Address, Generation, Grant, GrantError, Incarnation, Keypair, Name, NodeId, OverlayId, PROTOCOL_VERSION,
+    Signature, Tags,
+};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Higher incarnations are refused. At one per millisecond, a process would need nine thousand years to get there.
+pub const INCARNATION_MAX: u64 = 1 << 48;
+
+/// The state that a member can announce for itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Standing {
+    /// Present.
+    Alive,
+    /// Shutting down: its silence is no failure.
+    Stopped,
+}
+
+/// The signed content of a record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Statement {
+    /// The overlay.
+    pub overlay: OverlayId,
+    /// The subject.
+    pub id: NodeId,
+    /// Its generation.
+    pub generation: Generation,
+    /// Version number of this statement; rises with every change and every refutation.
+    pub incarnation: Incarnation,
+    /// Present or shutting down.
+    pub standing: Standing,
+    /// Display name.
+    pub name: Name,
+    /// Its listen addresses.
+    pub addresses: Vec<Address>,
+    /// Tags, for people and tools.
+    pub tags: Tags,
+    /// Mean length of its stalls in milliseconds; observers allow that much more time.
+    pub stall_mean_ms: u32,
+    /// The oldest and the newest wire protocol that it supports.
+    pub protocols: (u16, u16),
+}
+
+impl Statement {
+    /// The bytes to sign: every field with its length, so that no two statements have the same bytes.
+    /// They include the record's grant, or a relay could replace it by an older one of the subject.
+    fn to_signed_bytes(&self, grant: &Grant) -> Vec<u8> {
+        let mut bytes = b"chinwag member 1\0".to_vec();
+        bytes.extend_from_slice(self.overlay.as_bytes());
+        bytes.extend_from_slice(self.id.as_bytes());
+        bytes.extend_from_slice(&self.generation.get().to_be_bytes());
+        bytes.extend_from_slice(&self.incarnation.get().to_be_bytes());
+        bytes.push(match self.standing {
+            Standing::Alive => 0,
+            Standing::Stopped => 1,
+        });
+        let mut text = |t: &str| {
+            bytes.extend_from_slice(&(t.len() as u32).to_be_bytes());
+            bytes.extend_from_slice(t.as_bytes());
+        };
+        text(self.name.as_str());
+        text(&self.addresses.len().to_string());
+        for address in &self.addresses {
+            text(&address.to_string());
+        }
+        text(&self.tags.len().to_string());
+        for (tag, value) in &self.tags {
+            text(tag);
+            text(value);
+        }
+        bytes.extend_from_slice(&self.stall_mean_ms.to_be_bytes());
+        bytes.extend_from_slice(&self.protocols.0.to_be_bytes());
+        bytes.extend_from_slice(&self.protocols.1.to_be_bytes());
+        bytes.extend(chinwag_base::codec::encode(grant));
+        bytes
+    }
+}
+
+/// A signed statement with its subject's grant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    statement: Statement,
+    signature: Signature,
+    grant: Grant,
+}
+
+/// Why a record is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    /// It belongs to another overlay.
+    #[error("the record is for another overlay")]
+    Foreign,
+    /// Its grant doesn't admit its subject.
+    #[error(transparent)]
+    Grant(#[from] GrantError),
+    /// Its signature is not by its subject.
+    #[error("the record is not signed by its subject")]
+    Forged,
+    /// Its incarnation is too far above the known one.
+    #[error("the incarnation jumps too far")]
+    Jump,
+    /// More addresses than a member may have.
+    #[error("the record is too large")]
+    TooLarge,
+    /// Too many tags, or a tag with a forbidden length or character.
+    #[error("the record has tags that no member may have")]
+    Tags,
+    /// It supports newer wire protocols only.
+    #[error("it only supports newer protocol versions")]
+    Protocol,
+    /// No grant admits its subject any more.
+    #[error("the node is no longer a member")]
+    Evicted,
+    /// The view is full.
+    #[error("the overlay has as many members as a view holds")]
+    Full,
+}
+
+impl Record {
+    /// Signs a record for `me`.
+    pub(crate) fn sign(
+        config: &Config,
+        me: &Identity,
+        incarnation: Incarnation,
+        standing: Standing,
+        stall_mean: Duration,
+    ) -> Self {
+        Self::sign_statement(
+            &me.keypair,
+            me.grant.clone(),
+            Statement {
+                overlay: config.overlay,
+                id: me.keypair.id(),
+                generation: me.generation,
+                incarnation,
+                standing,
+                name: me.name.clone(),
+                addresses: me.addresses.clone(),
+                tags: me.tags.clone(),
+                stall_mean_ms: u32::try_from(stall_mean.as_millis()).unwrap_or(u32::MAX),
+                protocols: config.protocols,
+            },
+        )
+    }
+
+    /// Signs any statement with any key, for tools and tests. Peers accept only the subject's own signature.
+    pub fn sign_statement(keypair: &Keypair, grant: Grant, statement: Statement) -> Self {
+        let signature = keypair.sign(&statement.to_signed_bytes(&grant));
+        Record { statement, signature, grant }
+    }
+
+    /// Checks everything that doesn't depend on the view: overlay, bounds, grant, signature.
+    ///
+    /// # Errors
+    /// The first of [`RecordError`] that holds.
+    pub fn verify(&self, overlay: OverlayId) -> Result<(), RecordError> {
+        self.verify_knowing(overlay, None)
+    }
+
+    /// As [`Record::verify`], but skips the grant check if the grant equals `known`.
+    pub(crate) fn verify_knowing(
+        &self,
+        overlay: OverlayId,
+        known: Option<&Grant>,
+    ) -> Result<(), RecordError> {
+        let s = &self.statement;
+        if s.overlay != overlay {
+            return Err(RecordError::Foreign);
+        }
+        if s.addresses.len() > ADDRESSES_MAX {
+            return Err(RecordError::TooLarge);
+        }
+        tag::check(&s.tags).map_err(|_| RecordError::Tags)?;
+        // Members of older versions stay known, with their addresses: they are refused at admission until they are updated.
+        if s.protocols.0 > PROTOCOL_VERSION {
+            return Err(RecordError::Protocol);
+        }
+        if s.incarnation.get() > INCARNATION_MAX {
+            return Err(RecordError::Jump);
+        }
+        if known != Some(&self.grant) {
+            self.grant.verify(overlay, s.id)?;
+        }
+        if !s.id.verify(&s.to_signed_bytes(&self.grant), &self.signature) {
+            return Err(RecordError::Forged);
+        }
+        Ok(())
+    }
+
+    /// The member that signed it.
+    pub fn id(&self) -> NodeId {
+        self.statement.id
+    }
+
+    /// The signed statement.
+    pub fn statement(&self) -> &Statement {
+        &self.statement
+    }
+
+    /// The grant that the member shows. It may have ended or be void: the roll decides the member's role.
+    pub fn grant(&self) -> &Grant {
+        &self.grant
+    }
+
+    /// The belief that it establishes.
+    pub fn version(&self) -> Version {
+        Version {
+            generation: self.statement.generation,
+            incarnation: self.statement.incarnation,
+            state: match self.statement.standing {
+                Standing::Alive => State::Alive,
+                Standing::Stopped => State::Stopped,
+            },
+        }
+    }
+
+    /// Upper bound of its encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        const STATEMENT: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 3 + 5 + 6;
+        let addresses = self.statement.addresses.iter().map(|a| if a.socket.is_ipv4() { 10 } else { 22 });
+        let tags = self.statement.tags.iter().map(|(tag, value)| tag.len() + value.len() + 2);
+        STATEMENT
+            + self.statement.name.as_str().len()
+            + addresses.sum::<usize>()
+            + tags.sum::<usize>()
+            + 64
+            + self.grant.weight()
+    }
+}

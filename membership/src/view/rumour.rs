@@ -1,0 +1,161 @@
+//! The rules for accepting and refuting rumours, as pure functions without timers or signatures.
+//!
+//! SWIM (Das, Gupta, Motivala 2002, section 4.2) has three kinds of rumour about a member: alive, suspect and dead.
+//! Each names an incarnation, and only the member itself creates a new one. Here a member announces itself by a signed
+//! *record*; suspicion and death are *claims* of other members. This gives two rules where SWIM has one order:
+//!
+//! - a record is accepted if it is newer than the known one, even if it skips incarnations;
+//! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver requests the
+//!   record first. So no claim can refer to a member or an incarnation that never existed.
+//!
+//! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is the
+//! present belief about the member, or `None` if it is unknown.
+//!
+//! [`Membership`](crate::Membership) calls these functions and then acts on the result (timers, dials, events); the
+//! model checker runs the same functions through every order of arrival.
+
+use crate::view::version::{State, Version};
+use chinwag_base::Incarnation;
+use chinwag_base::limits::INCARNATION_STEP_MAX;
+
+/// The decision on a received record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum OnRecord {
+    /// Ignore it: not newer.
+    Old,
+    /// Refuse it: the incarnation is too far above the known one.
+    Jump,
+    /// Accept it if the signature is valid: the member is in the view with this belief.
+    Believe,
+}
+
+/// The decision on a received claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum OnClaim {
+    /// Ignore it.
+    Ignore,
+    /// Request the record that it refers to.
+    Want,
+    /// Accept it, unless our own evidence contradicts it.
+    Believe,
+}
+
+/// The decision on a peer's belief about this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum OnSelf {
+    /// Ignore it: no accusation, outdated, or we have stopped.
+    Ignore,
+    /// Request the record: it is of a later process life, so another process uses our key.
+    Later,
+    /// Refuse it: we never had that incarnation. Following it would let one liar raise our incarnation in steps that
+    /// peers refuse.
+    NeverHad,
+    /// Refute it.
+    Refute,
+}
+
+/// Decides on a record. The caller checks its signature and other bounds before accepting it.
+pub fn on_record(known: Option<Version>, heard: Version) -> OnRecord {
+    match known {
+        Some(version) if version >= heard => OnRecord::Old,
+        Some(version) if is_jump(version, heard) => OnRecord::Jump,
+        _ => OnRecord::Believe,
+    }
+}
+
+fn is_jump(known: Version, heard: Version) -> bool {
+    known.generation == heard.generation
+        && heard.incarnation.get() > known.incarnation.get().saturating_add(INCARNATION_STEP_MAX)
+}
+
+/// Decides on a claim.
+pub fn on_claim(known: Option<Version>, heard: Version) -> OnClaim {
+    match known {
+        Some(version) if version.is_same_incarnation(&heard) => {
+            if version >= heard {
+                OnClaim::Ignore
+            } else {
+                OnClaim::Believe
+            }
+        }
+        _ if is_wanted(known, heard) => OnClaim::Want,
+        _ => OnClaim::Ignore,
+    }
+}
+
+/// Whether to request the proof of a belief that arrived without one.
+pub fn is_wanted(known: Option<Version>, heard: Version) -> bool {
+    known.is_none_or(|version| heard > version)
+}
+
+/// Decides on a peer's belief about this node; `own` is the version of our newest record.
+pub fn on_self(own: Version, heard: Version) -> OnSelf {
+    let is_accused = matches!(heard.state, State::Suspect | State::Down);
+    if heard.generation != own.generation {
+        return if heard.generation > own.generation { OnSelf::Later } else { OnSelf::Ignore };
+    }
+    if !is_accused || own.state == State::Stopped {
+        return OnSelf::Ignore;
+    }
+    // Only we raise our incarnation, so no peer can have seen a higher one of this process life.
+    match heard.incarnation.cmp(&own.incarnation) {
+        std::cmp::Ordering::Less => OnSelf::Ignore,
+        std::cmp::Ordering::Equal => OnSelf::Refute,
+        std::cmp::Ordering::Greater => OnSelf::NeverHad,
+    }
+}
+
+/// The incarnation that refutes an accusation of `accused`; `None` if it has been refuted or we have stopped.
+pub fn refutation(own: Version, accused: Incarnation) -> Option<Incarnation> {
+    (own.state != State::Stopped && accused >= own.incarnation).then(|| own.incarnation.next())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::Generation;
+
+    fn v(incarnation: u64, state: State) -> Version {
+        Version { generation: Generation::new(1), incarnation: Incarnation::new(incarnation), state }
+    }
+
+    #[test]
+    fn an_unknown_member_is_accepted_in_every_state() {
+        for state in [State::Alive, State::Stopped] {
+            assert_eq!(on_record(None, v(3, state)), OnRecord::Believe);
+            assert!(is_wanted(None, v(3, state)));
+        }
+    }
+
+    #[test]
+    fn a_record_may_skip_incarnations_but_not_very_many() {
+        let (here, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
+        assert_eq!(on_record(here, v(1 + step, State::Alive)), OnRecord::Believe);
+        assert_eq!(on_record(here, v(2 + step, State::Alive)), OnRecord::Jump);
+    }
+
+    #[test]
+    fn a_claim_is_about_the_known_incarnation_or_asks_for_the_record() {
+        let here = Some(v(2, State::Suspect));
+        assert_eq!(on_claim(here, v(2, State::Down)), OnClaim::Believe);
+        assert_eq!(on_claim(here, v(2, State::Suspect)), OnClaim::Ignore);
+        assert_eq!(on_claim(here, v(1, State::Down)), OnClaim::Ignore);
+        assert_eq!(on_claim(here, v(3, State::Down)), OnClaim::Want);
+        assert_eq!(on_claim(None, v(1, State::Suspect)), OnClaim::Want);
+        assert_eq!(on_claim(None, v(1, State::Down)), OnClaim::Want);
+    }
+
+    #[test]
+    fn accusations_of_our_current_incarnation_are_refuted() {
+        let own = v(2, State::Alive);
+        assert_eq!(on_self(own, v(2, State::Down)), OnSelf::Refute);
+        assert_eq!(on_self(own, v(1, State::Down)), OnSelf::Ignore);
+        assert_eq!(on_self(own, v(3, State::Down)), OnSelf::NeverHad);
+        assert_eq!(on_self(v(2, State::Stopped), v(2, State::Down)), OnSelf::Ignore);
+        assert_eq!(refutation(own, Incarnation::new(2)), Some(Incarnation::new(3)));
+        assert_eq!(refutation(own, Incarnation::new(1)), None, "a change of ours has refuted it meanwhile");
+        let later = Version { generation: Generation::new(2), ..own };
+        assert_eq!(on_self(own, later), OnSelf::Later);
+        assert_eq!(on_self(later, own), OnSelf::Ignore);
+    }
+}
