@@ -40,7 +40,7 @@ impl Profile {
     }
 
     /// Time between pushes while news is hot.
-    pub const fn news_interval(self) -> Duration {
+    pub const fn push_interval(self) -> Duration {
         Duration::from_millis(match self {
             Profile::Fast => 50,
             Profile::Lan | Profile::Wan => 100,

@@ -2,7 +2,7 @@
 
 use crate::io::DialFailure;
 use crate::message::Found;
-use crate::priority_map::Ranked;
+use crate::priority_map::PriorityMap;
 use crate::view::version::State;
 use chinwag_base::limits::{CASES_MAX, EVIDENCE_PER_CASE_MAX};
 use chinwag_base::{Incarnation, Moment, NodeId};
@@ -112,15 +112,15 @@ pub struct Noted {
 
 /// Recent evidence for all members.
 #[derive(Debug, Default)]
-pub(crate) struct Cases {
+pub(crate) struct EvidenceLog {
     cases: BTreeMap<NodeId, VecDeque<Noted>>,
     /// Time of the latest entry of each.
-    changed: Ranked<NodeId, Moment>,
+    changed: PriorityMap<NodeId, Moment>,
 }
 
-impl Cases {
+impl EvidenceLog {
     /// Adds evidence to a member's case. When full, the oldest entry is dropped.
-    pub(crate) fn note(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
+    pub(crate) fn add(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
         if self.cases.len() >= CASES_MAX
             && !self.cases.contains_key(&id)
             && let Some((_, stale)) = self.changed.first()
@@ -156,28 +156,21 @@ impl Cases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::network::{Network, World, identity, s};
-    use crate::{Membership, Profile};
-
-    fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
-        let about = network.id(about);
-        let membership: &Membership = network.membership(n);
-        membership.evidence(&about).map(|noted| &noted.evidence).collect()
-    }
+    use crate::tests::network::identity;
 
     #[test]
     fn cases_are_few_and_short() {
         let id = |n: usize| identity(n, 1).keypair.id();
-        let mut cases = Cases::default();
+        let mut cases = EvidenceLog::default();
         for n in 0..=CASES_MAX {
-            cases.note(Moment::from_millis(n as u64), id(n), Evidence::Broken);
+            cases.add(Moment::from_millis(n as u64), id(n), Evidence::Broken);
         }
         assert_eq!(
             (cases.cases.len(), cases.of(&id(0)).count(), cases.of(&id(1)).count()),
             (CASES_MAX, 0, 1)
         );
         for n in 0..=EVIDENCE_PER_CASE_MAX as u64 {
-            cases.note(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
+            cases.add(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
         }
         let all: Vec<_> = cases.of(&id(1)).collect();
         let first = &all[0].evidence;
@@ -187,8 +180,8 @@ mod tests {
     #[test]
     fn repetitions_are_counted_within_a_round() {
         let [one, by, other] = [1, 2, 3].map(|n| identity(n, 1).keypair.id());
-        let mut cases = Cases::default();
-        let mut note = |ms, evidence| cases.note(Moment::from_millis(ms), one, evidence);
+        let mut cases = EvidenceLog::default();
+        let mut note = |ms, evidence| cases.add(Moment::from_millis(ms), one, evidence);
         let silent = |by| Evidence::Found { by, found: Found::Silent };
         note(1, silent(by));
         note(2, Evidence::Asked(vec![by]));
@@ -204,72 +197,5 @@ mod tests {
             _ => None,
         });
         assert_eq!(asked, Some(2));
-    }
-
-    #[test]
-    fn a_verdict_can_be_explained() {
-        let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
-        network.vanish(2);
-        network.run(s(15));
-        let mut convicted = 0;
-        for n in [0, 1, 3, 4] {
-            let me = network.id(n);
-            let all = of(&network, n, 2);
-            let accused = |wanted: State| {
-                all.iter().position(|e| matches!(e, Evidence::Accused { state, .. } if *state == wanted))
-            };
-            let down = accused(State::Down).unwrap_or_else(|| panic!("{n}: {all:?}"));
-            assert!(accused(State::Suspect).is_some_and(|suspect| suspect < down), "{n}: {all:?}");
-            // A member that reached the verdict itself has asked three verifiers and received their NACKs.
-            if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
-                convicted += 1;
-                let nacks = |e: &&&Evidence| matches!(e, Evidence::Found { found: Found::Silent, .. });
-                assert!(all[..down].iter().filter(nacks).count() >= 3, "{n}: {all:?}");
-                assert!(all[..down].iter().any(|e| matches!(e, Evidence::Unanswered { .. })), "{all:?}");
-                assert!(all[..down].iter().any(|e| matches!(e, Evidence::Asked(_))), "{all:?}");
-            }
-        }
-        assert!(convicted > 0);
-        network.restart(2, 2);
-        network.run(s(40));
-        for n in [0, 1, 3, 4] {
-            let back = |e: &&&Evidence| matches!(e, Evidence::Alive(_));
-            assert!(of(&network, n, 2).iter().rev().take(4).any(|e| back(&e)), "{:?}", of(&network, n, 2));
-        }
-    }
-
-    #[test]
-    fn a_failed_link_and_a_stall_are_told_apart() {
-        let mut cut = Network::grown(Profile::Lan, 1, 3, s(10));
-        cut.part(&[0], &[1, 2]);
-        cut.run(s(8));
-        cut.cut.clear();
-        cut.run(s(8));
-        let mut paused = Network::grown(Profile::Lan, 1, 3, s(10));
-        paused.vanish(2);
-        paused.run(s(2));
-        paused.pause(0);
-        paused.run(s(4));
-        paused.resume(0);
-        paused.run(s(1));
-        for (network, reason, other) in
-            [(&cut, Evidence::Offline, Evidence::Voided), (&paused, Evidence::Voided, Evidence::Offline)]
-        {
-            let all: Vec<&Evidence> = [1, 2].iter().flat_map(|&about| of(network, 0, about)).collect();
-            assert!(all.contains(&&reason) && !all.contains(&&other), "{all:?}");
-        }
-    }
-
-    #[test]
-    fn silence_and_its_end_can_be_explained() {
-        let mut network = Network::grown(Profile::Lan, 1, 2, s(10));
-        network.pause(1);
-        network.run(s(60));
-        let given_up = |e: &Evidence| matches!(e, Evidence::GivenUp { silent } if *silent >= s(30));
-        assert!(of(&network, 0, 1).into_iter().any(given_up), "{:?}", of(&network, 0, 1));
-        network.resume(1);
-        network.run(s(5));
-        let end = of(&network, 0, 1).last().copied();
-        assert!(matches!(end, Some(Evidence::Answered | Evidence::Alive(_))), "{:?}", of(&network, 0, 1));
     }
 }

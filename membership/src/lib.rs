@@ -66,6 +66,7 @@
 
 mod config;
 mod connect;
+mod context;
 mod detector;
 mod dissemination;
 mod event;
@@ -74,10 +75,7 @@ mod io;
 mod membership;
 mod message;
 mod priority_map;
-mod probing;
-mod random;
 mod timers;
-mod verdicts;
 mod view;
 
 pub use config::{Config, Identity, Profile};

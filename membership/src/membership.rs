@@ -1,89 +1,88 @@
-//! The membership state machine: state, dispatch of inputs, and queries.
-//!
-//! [`Membership`] composes the parts of this crate. Each part keeps its own state private, in the file that explains its
-//! algorithm; the same file has the methods by which `Membership` connects it to the others.
+//! The composition: routes inputs, timers and the parts' effects to the parts.
 
 use crate::config::{Config, Identity};
+use crate::connect::connections::Route;
 use crate::connect::dialer::Dialer;
 use crate::connect::mesh::Mesh;
-use crate::connect::reach::Calls;
+use crate::connect::nat::{self, NatTraversal};
+use crate::connect::reach::ReachQueries;
+use crate::context::{Context, Effect};
 use crate::detector::Detector;
-use crate::dissemination::access_sync::Enrolment;
-use crate::dissemination::broadcast::News;
+use crate::detector::isolation::Isolation;
+use crate::dissemination::access_sync::AccessSync;
+use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::Leaves;
-use crate::dissemination::view_sync::Exchange;
-use crate::event::Event;
-use crate::evidence::Noted;
-use crate::io::{Input, Output};
-use crate::message::Message;
-use crate::timers::{Agenda, Task};
-use crate::view::local::Myself;
+use crate::dissemination::view_sync::ViewSync;
+use crate::evidence::{Evidence, Noted};
+use crate::io::{DialFailure, Input, Lost, Output};
+use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
+use crate::timers::Timer;
+use crate::view::access::{self, Access};
+use crate::view::local::LocalMember;
 use crate::view::member::{Liveness, Member};
 use crate::view::record::Record;
 use crate::view::snapshots::{Snapshots, StoredMembers};
-use crate::view::version::State;
-use crate::view::{Entry, Unverified, View};
-use chinwag_base::{Core, Digest, Lane, Moment, NodeId};
-use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
-use std::collections::{BTreeSet, VecDeque};
+use crate::view::version::{State, Version};
+use crate::view::{View, merge};
+use chinwag_base::{Core, Digest, Eviction, Grant, Lane, Moment, NodeId, Notice, Role, Roll, WallTime};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The members of an overlay, as one node believes them. See the crate documentation for the algorithm and the order of
 /// calls.
+///
+/// Each part owns its state and knows no other part. This type passes inputs to them, and routes the effects that they
+/// report.
 #[derive(Debug)]
 pub struct Membership {
-    pub(crate) config: Config,
-    pub(crate) me: Myself,
-    pub(crate) rng: ChaCha8Rng,
-    pub(crate) agenda: Agenda,
-    pub(crate) outputs: VecDeque<Output>,
-    pub(crate) view: View,
-    pub(crate) detector: Detector,
-    pub(crate) mesh: Mesh,
-    pub(crate) dialer: Dialer,
-    pub(crate) news: News,
-    pub(crate) exchange: Exchange,
-    pub(crate) enrolment: Enrolment,
-    pub(crate) leaves: Leaves,
-    pub(crate) calls: Calls,
-    pub(crate) snapshots: Snapshots,
+    cx: Context,
+    view: View,
+    local: LocalMember,
+    snapshots: Snapshots,
+    detector: Detector,
+    broadcasts: BroadcastQueue,
+    view_sync: ViewSync,
+    access_sync: AccessSync,
+    leaves: Leaves,
+    dialer: Dialer,
+    mesh: Mesh,
+    nat: NatTraversal,
+    reach: ReachQueries,
 }
 
 impl Membership {
-    /// A membership with this node and the `stored` members, which are dialled and count as down until they answer, unless they
-    /// were stopped. `seed` seeds its random choices.
+    /// A membership with this node and the `stored` members. These are dialled, and count as down until they answer,
+    /// unless they were stopped. `seed` seeds the random choices.
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
+        let id = me.keypair.id();
         // Only the founder is rightly alone at its first start.
         let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
-        let enrolment = Enrolment::new(me.grant, &stored.notices);
-        me.grant = enrolment.own_grant().clone();
-        let me = Myself::new(me);
+        let access = Access::new(me.grant, &stored.notices);
+        me.grant = access.own_grant().clone();
         let mut this = Membership {
-            config,
-            rng: ChaCha8Rng::seed_from_u64(seed),
-            agenda: Agenda::default(),
-            outputs: VecDeque::new(),
-            view: View::new(me.id()),
-            me,
-            detector: Detector::default(),
-            mesh: Mesh::default(),
-            dialer: Dialer::default(),
-            news: News::default(),
-            exchange: Exchange::new(is_partial),
-            enrolment,
-            leaves: Leaves::default(),
-            calls: Calls::default(),
+            cx: Context::new(config, id, seed, now),
+            view: View::new(id, access, is_partial),
+            local: LocalMember::new(me),
             snapshots: Snapshots::default(),
+            detector: Detector::new(now),
+            broadcasts: BroadcastQueue::default(),
+            view_sync: ViewSync::default(),
+            access_sync: AccessSync::default(),
+            leaves: Leaves::default(),
+            dialer: Dialer::default(),
+            mesh: Mesh::default(),
+            nat: NatTraversal::default(),
+            reach: ReachQueries::default(),
         };
-        this.mesh.set_contact(now);
-        this.sign_own_record(now);
+        this.local.publish(&mut this.cx, &mut this.view);
         for member in stored.members {
-            this.restore(now, member);
+            merge::restore(&mut this.cx, &mut this.view, member);
         }
-        this.agenda.set(Task::Housekeeping, now + HOUSEKEEPING);
-        this.settle(now);
+        this.cx.set_timer(Timer::Housekeeping, now + HOUSEKEEPING_INTERVAL);
+        this.settle();
         this
     }
 }
@@ -94,260 +93,602 @@ impl Core for Membership {
     const TICK: Input = Input::Tick;
 
     fn handle(&mut self, now: Moment, input: Input) {
-        self.notice_lag(now);
+        self.cx.set_now(now);
+        self.detector.check_timer_lag(&mut self.cx, &self.view);
+        self.apply_effects();
+        let Membership { cx, view, .. } = self;
         match input {
-            Input::Tick => self.run_due(now),
-            Input::Message { from, message } => self.on_message(now, from, message),
-            Input::Heard { peer } => self.sign_of_life(now, peer),
-            Input::Connected { peer } => self.on_connected(now, peer),
-            Input::Disconnected { peer, reason } => self.on_disconnected(now, peer, reason),
-            Input::DialFailed { peer, why } => self.on_dial_failed(now, peer, why),
-            Input::Route { peer, route } => self.on_route(now, peer, route),
-            Input::Moved => self.on_moved(now),
-            Input::Meet { peer, addresses } => {
-                self.on_seed(now, peer, addresses);
-                self.dial_anew(now, peer);
+            Input::Tick => {
+                while let Some(timer) = self.cx.pop_expired_timer() {
+                    self.on_timer(timer);
+                }
             }
-            Input::Wanted { peer } => self.on_wanted(now, peer),
-            Input::Addresses(addresses) => self.on_addresses(now, addresses),
-            Input::Tags(tags) => self.on_tags(now, tags),
-            Input::Seed { peer, addresses } => self.on_seed(now, peer, addresses),
-            Input::Stalled { lasted } => self.on_stalled(now, lasted),
-            Input::Reach { request } => self.on_reach(now, request),
-            Input::Wall(wall) => self.on_wall(now, wall),
-            Input::Notices(notices) => self.learn_notices(now, self.me.id(), notices),
-            Input::Stored { serial } => self.on_stored(now, serial),
-            Input::Leaving(is_leaving) => self.on_leaving(is_leaving),
-            Input::Leave(notice) => self.on_leave(notice),
-            Input::Stop => self.on_stop(now),
+            Input::Message { from, message } => self.on_message(from, message),
+            Input::Heard { peer } => self.on_frame(peer),
+            Input::Connected { peer } => self.on_connected(peer),
+            Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
+            Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
+            Input::Route { peer, route } => self.nat.on_route(cx, view, peer, route, self.dialer.running()),
+            Input::Moved => {
+                self.detector.discard_evidence(cx, &Evidence::Offline);
+                self.nat.reset();
+                self.dialer.on_network_changed(cx, view, self.detector.links());
+            }
+            Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
+            Input::Meet { peer, addresses } => {
+                self.dialer.add_seed(cx, view, peer, addresses);
+                self.dialer.restart(cx, view, self.detector.links(), peer);
+            }
+            Input::Wanted { peer } => self.mesh.keep_connected(cx, view, peer),
+            Input::Addresses(addresses) => {
+                if self.local.set_addresses(cx, view, addresses) {
+                    self.nat.reset();
+                }
+            }
+            Input::Tags(tags) => self.local.set_tags(cx, view, tags),
+            Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted),
+            Input::Reach { request } => self.reach.start(cx, view, request),
+            Input::Wall(wall) => access::on_wall(cx, view, wall),
+            Input::Notices(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
+            Input::Stored { serial } => {
+                self.snapshots.on_stored(serial);
+                if let Some(leaves) = self.leaves.take_stored(serial) {
+                    self.access_sync.merge(cx, view, cx.me(), leaves);
+                }
+            }
+            Input::Leaving(is_leaving) => self.leaves.set_leaving(cx, is_leaving),
+            Input::Leave(leave) => self.leaves.send_leave(cx, leave),
+            Input::Stop => {
+                if self.local.stop(cx, view, self.detector.observers()) {
+                    self.detector.stop(cx);
+                }
+            }
         }
-        self.settle(now);
+        self.settle();
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.cx.poll_output()
     }
 
     fn next_deadline(&self) -> Option<Moment> {
-        self.agenda.next()
+        self.cx.next_deadline()
     }
 }
 
+/// Timers and effects.
+impl Membership {
+    fn on_timer(&mut self, timer: Timer) {
+        let Membership { cx, view, detector, .. } = self;
+        match timer {
+            Timer::Ping(subject) => detector.on_ping_due(cx, view, subject),
+            Timer::PingTimeout(peer) => detector.on_ping_timeout(cx, view, peer),
+            Timer::InvestigationRound(subject) => detector.start_round(cx, view, subject),
+            Timer::PhiThreshold(subject) => detector.evaluate(cx, view, subject),
+            Timer::DialProbers(subject) => detector.dial_probers(cx, subject),
+            Timer::CheckSuspect(subject) => detector.check_suspect(cx, view, subject),
+            Timer::IndirectProbeTimeout(subject) => detector.on_indirect_probe_timeout(cx, subject),
+            Timer::Dial => {
+                for peer in self.dialer.timed_out(cx) {
+                    self.on_dial_failed(peer, DialFailure::TimedOut);
+                }
+                self.dialer.start_due(&mut self.cx, &self.view, self.detector.links());
+            }
+            Timer::NatTraversal(peer) => {
+                self.nat.attempt(cx, view, detector.links(), peer, self.dialer.is_running(&peer));
+            }
+            Timer::CheckRelays => self.nat.check_relays(cx, view, detector.links()),
+            Timer::Push => {
+                let pending_claim = |id: &NodeId| detector.pending_claim(view, id);
+                self.broadcasts.push(cx, view, |id| detector.is_investigating(id), pending_claim);
+            }
+            Timer::Reconcile => {
+                while let Some(peer) =
+                    self.view_sync.reconcile(&mut self.cx, &self.view, self.broadcasts.is_active(&self.view))
+                {
+                    self.ping(peer, Purpose::Check, None);
+                }
+            }
+            Timer::Refute => self.local.refute(cx, view),
+            Timer::Reach => self.reach.on_timer(cx, view),
+            Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored()),
+            Timer::Housekeeping => self.run_housekeeping(),
+            Timer::Shutdown => {
+                self.snapshots.flush(cx, view, self.leaves.unstored());
+                cx.output(Output::Departed);
+            }
+        }
+        self.apply_effects();
+    }
+
+    /// Applies the pending effects in order, each with all of its own effects before the next.
+    fn apply_effects(&mut self) {
+        for effect in self.cx.take_effects() {
+            self.apply(effect);
+            self.apply_effects();
+        }
+    }
+
+    fn apply(&mut self, effect: Effect) {
+        let Membership { cx, view, detector, dialer, .. } = self;
+        match effect {
+            Effect::Probe(peer, purpose) if cx.is_connected(&peer) => self.ping(peer, purpose, None),
+            Effect::Probe(peer, _) | Effect::Dial(peer) => dialer.dial_now(cx, view, detector.links(), peer),
+            Effect::Ping(peer) => self.ping(peer, Purpose::Check, None),
+            Effect::SendBelief(peer, state) => {
+                if detector.may_send_belief(cx, peer) {
+                    self.ping(peer, Purpose::Check, state);
+                }
+            }
+            Effect::RestartDial(peer) => dialer.restart(cx, view, detector.links(), peer),
+            Effect::KeepConnected(peer) => self.mesh.keep_connected(cx, view, peer),
+            Effect::TraverseNat(peer) => nat::schedule(cx, peer),
+            Effect::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored()),
+
+            Effect::Confirmed(id) => self.on_alive(id),
+            Effect::Verdict { id, state, by, phi } => merge::accusation(cx, view, id, state, by, phi),
+            Effect::SilenceTimeout { id, silent, phi } => merge::silence_timeout(cx, view, id, silent, phi),
+            Effect::Stalled(lasted) => {
+                self.local.on_stalled(cx, view, lasted);
+                dialer.reset_backoffs(cx);
+            }
+            Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::Offline),
+
+            Effect::BeliefChanged(id) => self.broadcasts.enqueue(id),
+            Effect::RecordAccepted { id, is_new } => {
+                self.broadcasts.enqueue(id);
+                self.view_sync.on_record(&id);
+                self.snapshots.on_changed(cx, is_new);
+                detector.on_record(cx, view, id);
+                if !view.is_online(&id) {
+                    dialer.plan_redial(cx, view, id);
+                }
+            }
+            Effect::OfflineRecordAccepted(id) => {
+                self.broadcasts.remove(&id);
+                self.view_sync.on_record(&id);
+                self.snapshots.on_changed(cx, true);
+                dialer.plan_redial(cx, view, id);
+            }
+            Effect::AnnouncedItself(id) => self.on_frame(id),
+            Effect::Restored(id) => dialer.plan_now(cx, id),
+            Effect::Online(id) => dialer.plan_first_dial(cx, view, id),
+            Effect::AddressChanged(id) => self.nat.on_address_changed(cx, view, id),
+            Effect::Suspected(id) => detector.on_suspected(cx, view, id),
+            Effect::DownClaimed(id, claim) => detector.on_down_claimed(cx, view, id, claim),
+            Effect::Down { id, was_down } => {
+                detector.on_down(cx, id);
+                if !was_down {
+                    dialer.plan_redial(cx, view, id);
+                }
+            }
+            Effect::Removed(id) => {
+                detector.on_removed(cx, id);
+                dialer.drop_plan(&id);
+            }
+            Effect::OwnAccessChanged => self.local.update_grant(cx, view),
+            Effect::ViewCompleted => self.snapshots.on_changed(cx, true),
+
+            Effect::Output(output) => cx.output(output),
+        }
+    }
+
+    /// Lets the parts follow the changes of the view, once per input.
+    fn settle(&mut self) {
+        self.apply_effects();
+        let Membership { cx, view, .. } = self;
+        if view.take_rings_changed() {
+            self.detector.choose_subjects(cx, view);
+            for peer in view.update_topology(cx.config().mesh_max) {
+                self.dialer.plan_first_dial(cx, view, peer);
+            }
+        }
+        self.detector.check_pending_claims(cx, view);
+        self.apply_effects();
+        self.broadcasts.schedule_push(&mut self.cx);
+        self.dialer.schedule(&mut self.cx);
+    }
+
+    fn run_housekeeping(&mut self) {
+        let Membership { cx, view, .. } = self;
+        self.snapshots.schedule_offline_time(cx, view);
+        self.view_sync.complete_by_digest(cx, view, self.local.grant());
+        self.local.decay_stall_mean(cx, view);
+        nat::connect_assigned_relays(cx, view, cx.me());
+        self.apply_effects();
+        let Membership { cx, view, .. } = self;
+        self.nat.prune(cx, view);
+        // The reports of a reach query return over any connection.
+        self.mesh.close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs(peer));
+        cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
+    }
+}
+
+/// Connections.
+impl Membership {
+    fn on_connected(&mut self, peer: NodeId) {
+        let Membership { cx, view, .. } = self;
+        let is_outbound = self.dialer.on_connected(&peer);
+        let (now, was_down) = (cx.now(), view.is_down(&peer));
+        cx.connections_mut().insert(peer, now, is_outbound);
+        self.detector.on_connected(peer);
+        self.view_sync.send_hello(cx, view, peer);
+        self.leaves.announce(cx, peer);
+        self.on_frame(peer);
+        // Measures the round trip, and sends the peer our belief about it.
+        self.ping(peer, Purpose::Check, None);
+        let Membership { cx, view, .. } = self;
+        self.detector.send_deferred_requests(cx, peer);
+        self.broadcasts.on_connected();
+        if was_down {
+            self.dialer.reset_backoffs(cx);
+        }
+        self.mesh.close_excess(cx, view, |peer| self.detector.needs(peer));
+    }
+
+    fn on_disconnected(&mut self, peer: NodeId, reason: Lost) {
+        if !self.cx.connections_mut().remove(&peer) {
+            return;
+        }
+        self.view_sync.on_disconnected(&peer);
+        self.access_sync.on_disconnected(&peer);
+        let confirms_claim = self.detector.on_disconnected(&mut self.cx, &self.view, peer, reason);
+        self.apply_effects();
+        // A verdict has planned the next dial already.
+        if !confirms_claim {
+            self.dialer.on_disconnected(&mut self.cx, &self.view, peer);
+        }
+    }
+
+    fn on_dial_failed(&mut self, peer: NodeId, why: DialFailure) {
+        self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
+        if !self.cx.is_connected(&peer) {
+            self.detector.on_dial_failed(&mut self.cx, &self.view, peer, &why);
+            self.apply_effects();
+        }
+    }
+
+    /// Handles any frame from a peer as a sign of life.
+    fn on_frame(&mut self, peer: NodeId) {
+        self.detector.on_frame(&mut self.cx, &self.view, peer);
+        self.apply_effects();
+        self.on_alive(peer);
+        self.reach.on_frame(&mut self.cx, &self.view, peer);
+    }
+
+    /// Handles a sign of life, received here or by an indirect prober.
+    fn on_alive(&mut self, id: NodeId) {
+        self.detector.on_alive(&mut self.cx, &self.view, id);
+        self.apply_effects();
+        merge::sign_of_life(&mut self.cx, &mut self.view, id);
+        self.apply_effects();
+    }
+}
+
+/// Messages.
+impl Membership {
+    fn on_message(&mut self, from: NodeId, message: Message) {
+        if from == self.cx.me() {
+            return self.cx.refuse_frame(from, "from ourselves");
+        }
+        if !message.is_within_bounds() {
+            return self.cx.refuse_frame(from, "more than a frame may hold");
+        }
+        self.on_frame(from);
+        let Membership { cx, view, .. } = self;
+        match message {
+            Message::Ping(ping) => self.on_ping(from, ping),
+            Message::Ack(ack) => self.on_ack(from, ack),
+            Message::Verify(request) => self.detector.on_ping_req(cx, view, from, request),
+            Message::Finding(reply) => self.detector.on_ping_req_reply(cx, view, from, reply),
+            Message::News(updates) => self.merge_updates(from, updates),
+            Message::View(updates) => {
+                let new: Vec<NodeId> =
+                    updates.iter().map(Update::id).filter(|id| !view.contains(id)).collect();
+                self.merge_updates(from, updates);
+                self.broadcasts.remove_alive(&self.view, &new);
+            }
+            Message::ViewEnd => merge::view_end(cx, view),
+            Message::Want(ids) => self.view_sync.on_want(cx, view, from, &ids),
+            Message::Hello(hello) => self.on_hello(from, &hello),
+            Message::Summary(summary) => {
+                self.access_sync.on_digest(cx, view, from, summary.roll);
+                self.view_sync.on_summary(cx, view, from, &summary);
+            }
+            Message::Parts(parts) => {
+                let differing = self.view_sync.on_parts(cx, view, from, parts);
+                self.merge_updates(from, differing);
+            }
+            Message::Notices(changes) => self.on_access_changes(from, changes),
+            Message::Leaving { nonce } => self.leaves.on_leaving(cx, from, nonce),
+            Message::LeavingAck { nonce, is_leaving } => self.leaves.on_ack(view, from, nonce, is_leaving),
+            Message::Knock(request) => self.nat.on_hole_punch(cx, view, from, request),
+            Message::Call(query) => self.reach.on_query(cx, view, from, query),
+            Message::Answer(reply) => self.reach.on_reply(cx, view, from, reply),
+        }
+    }
+
+    /// Sends a ping to a connected peer. `state` overrides our belief about it.
+    fn ping(&mut self, to: NodeId, purpose: Purpose, state: Option<State>) {
+        if !self.cx.is_connected(&to) {
+            return;
+        }
+        let sequence = self.detector.on_ping_sent(&mut self.cx, to);
+        let belief = self.view.version(&to).map(|own| Version { state: state.unwrap_or(own.state), ..own });
+        let news = self.piggyback(to, PIGGYBACK_BYTES_MAX);
+        let ping = Ping { sequence, purpose, belief, digest: self.view.digest(), news };
+        self.cx.send(to, Lane::Probe, Message::Ping(ping));
+    }
+
+    fn on_ping(&mut self, from: NodeId, ping: Ping) {
+        let is_outdated = self.on_belief(from, ping.belief);
+        self.merge_updates(from, ping.news);
+        let next_ms = (ping.purpose == Purpose::Observe).then(|| self.detector.next_ping_ms(&self.cx, from));
+        let mut news = Vec::new();
+        if is_outdated {
+            news.extend(self.local.piggyback_record(&mut self.cx, &self.view, from, PIGGYBACK_BYTES_MAX));
+        }
+        let budget = PIGGYBACK_BYTES_MAX - news.iter().map(Update::weight).sum::<usize>();
+        news.extend(self.piggyback(from, budget));
+        let (belief, digest) = (self.view.version(&from), self.view.digest());
+        let ack = Ack { sequence: ping.sequence, next_ms, belief, digest, news };
+        self.cx.send(from, Lane::Probe, Message::Ack(ack));
+        self.view_sync.on_digest(&mut self.cx, &self.view, from, ping.digest);
+    }
+
+    fn on_ack(&mut self, from: NodeId, ack: Ack) {
+        self.detector.on_ack(&mut self.cx, from, ack.sequence, ack.next_ms);
+        if self.on_belief(from, ack.belief) {
+            self.local.send_record(&mut self.cx, &self.view, from);
+        }
+        self.merge_updates(from, ack.news);
+        self.view_sync.on_digest(&mut self.cx, &self.view, from, ack.digest);
+    }
+
+    /// Handles a peer's belief about this node. Returns whether the peer needs our record.
+    fn on_belief(&mut self, from: NodeId, belief: Option<Version>) -> bool {
+        let Some(belief) = belief else { return true };
+        let Membership { cx, view, .. } = self;
+        if self.local.on_belief(cx, view, from, belief) && self.view_sync.may_request(cx, cx.me()) {
+            cx.send(from, Lane::Gossip, Message::Want(vec![cx.me()]));
+        }
+        self.apply_effects();
+        belief < self.record().version()
+    }
+
+    fn piggyback(&mut self, to: NodeId, budget: usize) -> Vec<Update> {
+        self.broadcasts.select(&self.view, to, budget, |id| self.detector.pending_claim(&self.view, id))
+    }
+
+    /// Merges updates into the view, and requests the unknown records that they refer to.
+    fn merge_updates(&mut self, from: NodeId, updates: Vec<Update>) {
+        let mut missing = Vec::new();
+        for update in updates {
+            let Membership { cx, view, .. } = self;
+            let id = update.id();
+            self.broadcasts.on_received(view, &update);
+            let needs_record = if id == cx.me() {
+                self.local.on_update(cx, view, from, &update)
+            } else {
+                merge::update(cx, view, self.detector.links(), from, update)
+            };
+            self.apply_effects();
+            if needs_record && self.view_sync.may_request(&self.cx, id) {
+                missing.push(id);
+            }
+        }
+        if !missing.is_empty() {
+            self.cx.send(from, Lane::Gossip, Message::Want(missing));
+        }
+    }
+
+    fn on_hello(&mut self, from: NodeId, hello: &Hello) {
+        if hello.record.id() != from {
+            return self.cx.refuse_frame(from, "a greeting in another's name");
+        }
+        self.access_sync.on_digest(&mut self.cx, &self.view, from, hello.roll);
+        merge::record(&mut self.cx, &mut self.view, from, hello.record.clone());
+        self.apply_effects();
+        self.dialer.drop_seed(&from);
+        self.view_sync.on_hello(&mut self.cx, &self.view, from, hello, self.broadcasts.is_active(&self.view));
+    }
+
+    /// Merges a peer's access changes. Its own leave first waits for the disk.
+    fn on_access_changes(&mut self, from: NodeId, changes: Vec<Arc<Notice>>) {
+        let (mut own, others): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|change| change.is_leave() && change.node() == from);
+        self.access_sync.merge(&mut self.cx, &mut self.view, from, others);
+        self.apply_effects();
+        if let Some(leave) = own.pop() {
+            self.leaves.on_leave(&mut self.cx, &self.view, from, leave, self.snapshots.next_serial());
+        }
+    }
+}
+
+/// Queries about members.
 impl Membership {
     /// Our id.
     pub fn me(&self) -> NodeId {
-        self.me.id()
+        self.cx.me()
     }
 
     /// Our own newest record.
     pub fn record(&self) -> &Arc<Record> {
-        &self.view.get(&self.me.id()).expect("we are in our own view, because `new` puts us there").record
+        self.view.own_record()
     }
 
     /// All members in id order, including this node.
     pub fn members(&self, now: Moment) -> impl Iterator<Item = Member> + '_ {
-        self.view.iter().map(move |(id, _)| self.show(now, id))
+        self.view.iter().map(move |(_, entry)| self.detector.describe(&self.cx, &self.view, now, entry))
     }
 
     /// The liveness of all members in id order, including this node. Cheaper than [`Membership::members`].
     pub fn liveness(&self, now: Moment) -> impl Iterator<Item = Liveness> + '_ {
-        self.view.iter().map(move |(id, entry)| self.assess(now, id, entry))
+        self.view.iter().map(move |(_, entry)| self.detector.liveness(&self.cx, &self.view, now, entry))
     }
 
-    /// One member.
+    /// The member with this id.
     pub fn member(&self, now: Moment, id: &NodeId) -> Option<Member> {
-        self.view.get(id).map(|_| self.show(now, id))
+        self.view.get(id).map(|entry| self.detector.describe(&self.cx, &self.view, now, entry))
     }
 
-    /// The smoothed round-trip time to a peer, if one was measured.
-    pub fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
-        self.detector.round_trip(peer)
+    /// The newest records of all members.
+    pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.view.records()
     }
 
-    /// Members that changed since the last call: joined, changed state or record, or were removed. Lets a caller
-    /// publish changes only.
+    /// The last records of former members: those that no grant admits any more.
+    pub fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.view.former()
+    }
+
+    /// Members that have joined, changed or been removed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<NodeId> {
         self.view.take_changed()
     }
 
     /// Other members that are alive or suspect.
     pub fn alive_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.view.iter().filter(|(id, entry)| **id != self.me.id() && entry.is_present()).map(|(id, _)| *id)
+        self.view.online_peers()
     }
 
     /// Whether a node is a member, online or not.
     pub fn is_member(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some()
+        self.view.contains(id)
     }
 
     /// Whether a member is alive, and not suspected.
     pub fn is_alive(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some_and(|entry| entry.is_present() && entry.version.state == State::Alive)
+        self.view.is_online(id) && self.view.state(id) == Some(State::Alive)
     }
 
+    /// Whether the view has all members, except for those that have joined since the last contact. False for a newcomer
+    /// until a peer has sent its whole view; a count of members is too low until then.
+    pub fn knows_all_members(&self) -> bool {
+        !self.view.is_partial()
+    }
+
+    /// The digest of the view: equal digests mean equal members, generations, incarnations and access lists.
+    pub fn digest(&self) -> Digest {
+        self.view.digest()
+    }
+
+    /// Whether the last snapshot is durable. It has the whole access list, because access changes are stored at once.
+    pub fn is_stored(&self) -> bool {
+        self.snapshots.is_durable()
+    }
+}
+
+/// Queries about connections and failure detection.
+impl Membership {
     /// Peers with an open connection.
     pub fn connected(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.mesh.connected()
+        self.cx.connections().peers()
     }
 
-    /// Whether a connection to that peer is open.
+    /// Whether a connection to this peer is open.
     pub fn is_connected(&self, peer: &NodeId) -> bool {
-        self.mesh.is_connected(peer)
+        self.cx.is_connected(peer)
     }
 
-    /// The digest of the view: equal digests mean equal sets of members, generations and incarnations.
-    pub fn digest(&self) -> Digest {
-        self.view.digest() + self.enrolment.digest()
+    /// Whether this node dials a member without a request from another protocol.
+    pub fn is_dialled(&self, peer: &NodeId) -> bool {
+        self.view.should_dial(peer)
     }
 
-    /// Recent evidence for and against a member, oldest first.
-    pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &Noted> {
-        self.detector.evidence(id)
+    /// The route of the open connection to a peer.
+    pub fn route(&self, peer: &NodeId) -> Option<Route> {
+        self.cx.connections().route(peer)
+    }
+
+    /// The smoothed round-trip time to a peer, if one was measured.
+    pub fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
+        self.detector.links().round_trip(peer)
     }
 
     /// Measured probability that a ping to a live peer fails, counting both directions.
     pub fn loss(&self) -> f64 {
-        self.detector.loss()
+        self.detector.links().loss()
+    }
+
+    /// Recent evidence for and against a member, oldest first.
+    pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &Noted> {
+        self.cx.evidence().of(id)
+    }
+
+    /// Whether all members on other machines have been silent for longer than it takes to detect that one is down.
+    pub fn isolation(&self, now: Moment) -> Option<Isolation> {
+        self.detector.isolation(&self.cx, &self.view, now)
     }
 
     /// The mean stall that this node advertises, so that observers allow for it.
     pub fn stall_mean(&self) -> Duration {
-        self.me.stall_mean()
+        self.local.stall_mean()
     }
 
     /// The phi threshold for a verdict.
     pub fn phi_down(&self) -> f64 {
-        self.config.phi_down
-    }
-
-    fn run_due(&mut self, now: Moment) {
-        while let Some(task) = self.agenda.pop_due(now) {
-            match task {
-                Task::Ping(peer) => self.detect(now, |d, cx, fx| d.take_turn(cx, fx, peer)),
-                Task::Missed(peer) => self.detect(now, |d, cx, fx| d.on_missed(cx, fx, peer)),
-                Task::Round(id) => self.detect(now, |d, cx, fx| d.start_round(cx, fx, id)),
-                Task::Judge(id) => self.detect(now, |d, cx, fx| d.judge(cx, fx, id)),
-                Task::DialVerifiers(id) => self.detect(now, |d, _, fx| d.dial_verifiers(fx, id)),
-                Task::Check(id) => self.detect(now, |d, cx, fx| d.check_suspect(cx, fx, id)),
-                Task::Verified(id) => self.detect(now, |d, cx, fx| d.end_verifications(cx, fx, id)),
-                Task::Dial => self.dial_due(now),
-                Task::Detour(peer) => self.take_detour(now, peer),
-                Task::Relays => self.check_relays(now),
-                Task::Push => self.push(now),
-                Task::Reconcile => self.reconcile_due(now),
-                Task::Housekeeping => self.keep_house(now),
-                Task::Refute => self.refute(now),
-                Task::Calls => self.run_calls(now),
-                Task::Store => {
-                    self.store(now);
-                }
-                Task::Depart => {
-                    self.store_before_exit(now);
-                    self.emit(Output::Departed);
-                }
-            }
-        }
-    }
-
-    fn on_message(&mut self, now: Moment, from: NodeId, message: Message) {
-        if from == self.me.id() || !message.is_within_bounds() {
-            let why = if from == self.me.id() { "from ourselves" } else { "more than a frame may hold" };
-            return self.event(Event::FrameRefused { from, why });
-        }
-        self.sign_of_life(now, from);
-        match message {
-            Message::Ping(ping) => self.on_ping(now, from, ping),
-            Message::Ack(ack) => self.on_ack(now, from, ack),
-            Message::Verify(verify) => self.detect(now, |d, cx, fx| d.on_verify(cx, fx, from, verify)),
-            Message::Finding(finding) => self.detect(now, |d, cx, fx| d.on_finding(cx, fx, from, finding)),
-            Message::News(updates) => self.learn(now, from, updates),
-            Message::View(updates) => self.learn_view(now, from, updates),
-            Message::Want(ids) => self.on_want(from, &ids),
-            Message::Hello(hello) => self.on_hello(now, from, hello),
-            Message::Summary(summary) => self.on_summary(now, from, &summary),
-            Message::Parts(parts) => self.on_parts(now, from, parts),
-            Message::Notices(notices) => self.on_notices(now, from, notices),
-            Message::ViewEnd => self.complete_view(now),
-            Message::Leaving { nonce } => self.on_peer_leaving(from, nonce),
-            Message::LeavingAck { nonce, is_leaving } => self.on_leaving_ack(from, nonce, is_leaving),
-            Message::Knock(knock) => self.on_knock(now, from, knock),
-            Message::Call(call) => self.on_call(now, from, call),
-            Message::Answer(answer) => self.on_answer(now, from, answer),
-        }
-    }
-
-    /// Applies the consequences of view changes, once per input.
-    fn settle(&mut self, now: Moment) {
-        if self.view.take_moved() {
-            self.detect(now, Detector::choose_subjects);
-            self.fit_mesh(now);
-        }
-        self.detect(now, Detector::check_held);
-        self.schedule_push(now);
-        self.schedule_dials();
-    }
-
-    pub(crate) fn send(&mut self, to: NodeId, lane: Lane, message: Message) {
-        if self.is_connected(&to) {
-            self.emit(Output::Send { to, lane, message });
-        }
-    }
-
-    pub(crate) fn emit(&mut self, output: Output) {
-        self.outputs.push_back(output);
-    }
-
-    pub(crate) fn event(&mut self, event: Event) {
-        self.emit(Output::Event(event));
-    }
-
-    fn show(&self, now: Moment, id: &NodeId) -> Member {
-        let entry = self.view.get(id).expect("an entry, because ids come from the view");
-        let Liveness { state, phi, heard, connected, observed, .. } = self.assess(now, id, entry);
-        let statement = entry.record.statement();
-        let mut suspected_by: Vec<NodeId> = entry.accuser.as_deref().into_iter().map(|(by, _)| *by).collect();
-        let is_accused = entry.version.state != State::Alive && self.detector.is_investigating(id);
-        if is_accused && !suspected_by.contains(&self.me.id()) {
-            suspected_by.push(self.me.id());
-        }
-        let cx = self.context(now);
-        Member {
-            id: *id,
-            name: statement.name.clone(),
-            name_conflict: entry.is_present() && self.view.namesake(id).is_some(),
-            state,
-            unverified: entry.unverified.is_some(),
-            offline_for: entry.offline_for(now).filter(|_| *id != self.me.id()),
-            generation: entry.version.generation,
-            incarnation: entry.version.incarnation,
-            phi,
-            overdue: entry.version.state == State::Alive && !entry.is_lost() && phi >= self.config.phi_down,
-            rtt: self.detector.round_trip(id),
-            heard,
-            addresses: statement.addresses.clone(),
-            rto: self.detector.rto(&self.config, id),
-            tags: statement.tags.clone(),
-            role: entry.role,
-            suspected_by,
-            down_in: self.detector.down_in(&cx, id),
-            stall_mean: cx.stall_mean_of(id),
-            connected,
-            observed,
-        }
-    }
-
-    fn assess(&self, now: Moment, id: &NodeId, entry: &Entry) -> Liveness {
-        Liveness {
-            id: *id,
-            state: if entry.is_lost() { State::Down } else { entry.version.state },
-            remembered: entry.unverified == Some(Unverified::Remembered),
-            phi: self.detector.phi(&self.context(now), id, entry),
-            heard: self.detector.heard(id).map(|heard| now.since(heard)),
-            connected: self.is_connected(id),
-            observed: self.detector.subjects().contains(id),
-        }
+        self.cx.config().phi_down
     }
 }
 
-/// Interval of housekeeping.
-pub(crate) const HOUSEKEEPING: Duration = Duration::from_secs(10);
+/// Queries about access and leaving.
+impl Membership {
+    /// The access list: evictions, leaves, and grants issued after a member joined.
+    pub fn roll(&self) -> &Roll {
+        self.view.access().list()
+    }
+
+    /// Whether the subject of a record still belongs to the overlay: it is neither removed nor an expired guest.
+    pub fn admits(&self, record: &Record) -> bool {
+        self.view.access().admits(record.grant())
+    }
+
+    /// The current role of the node that has shown this verified grant; `None` if it is no member.
+    pub fn role(&self, shown: &Grant) -> Option<Role> {
+        self.view.access().role(shown)
+    }
+
+    /// The former members that are out only because their grants have expired by this node's clock.
+    pub fn ended_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.view.former().filter(|record| self.view.access().has_expired(record.grant())).map(|r| r.id())
+    }
+
+    /// The connected peers that are known to have our newest access change.
+    pub fn informed(&self) -> &BTreeSet<NodeId> {
+        self.access_sync.informed()
+    }
+
+    /// The eviction or the leave of this node, if it is removed.
+    pub fn eviction(&self) -> Option<&Eviction> {
+        self.view.access().own_eviction()
+    }
+
+    /// Whether a peer is leaving too; `None` if it hasn't answered, or this node isn't leaving.
+    pub fn is_leaving_too(&self, peer: &NodeId) -> Option<bool> {
+        self.leaves.is_leaving_too(peer)
+    }
+
+    /// Signs this node's leave. It has no effect until it is passed to [`Input::Leave`], or to [`Input::Notices`] to
+    /// leave without a peer's confirmation.
+    pub fn sign_leave(&self, at: WallTime) -> Arc<Notice> {
+        self.local.sign_leave(at)
+    }
+}
+
+#[cfg(test)]
+impl Membership {
+    /// Drops the queued update about a member, as if all its frames were lost.
+    pub(crate) fn drop_broadcast(&mut self, id: &NodeId) {
+        self.broadcasts.remove(id);
+    }
+
+    pub(crate) fn has_pending_claim(&self, id: &NodeId) -> bool {
+        self.detector.pending_claim(&self.view, id).is_some()
+    }
+
+    /// The number of tracked reach queries, and whether their timer is set.
+    pub(crate) fn reach_queries(&self) -> (usize, bool) {
+        (self.reach.len(), self.cx.is_timer_set(Timer::Reach))
+    }
+}

@@ -6,7 +6,9 @@
 
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
-use chinwag_base::limits::{NOTICES_PER_FRAME_MAX, UNHEARD_MAX, UPDATES_PER_FRAME_MAX};
+use chinwag_base::limits::{
+    NOTICES_PER_FRAME_MAX, PROBE_FRAME_BYTES_MAX, UNHEARD_MAX, UPDATES_PER_FRAME_MAX,
+};
 use chinwag_base::{Digest, Generation, Incarnation, NodeId, Notice};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -324,7 +326,9 @@ impl Update {
 /// Maximum size of a brief: an id, two numbers, a state.
 pub(crate) const BRIEF_BYTES: usize = 32 + 9 + 9 + 1;
 /// Maximum size of a ping or an ack without news.
-pub(crate) const PROBE_HEAD_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
+const PROBE_HEAD_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
+/// Maximum size of the updates on a ping or an ack.
+pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEAD_BYTES;
 
 impl Message {
     /// The replacement slot: on a lane that keeps only the newest frame of each kind, frames of one slot replace each

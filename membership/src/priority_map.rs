@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
-pub(crate) struct Ranked<K, V> {
+pub(crate) struct PriorityMap<K, V> {
     values: BTreeMap<K, V>,
     order: BTreeSet<(V, K)>,
 }
 
-impl<K, V> Default for Ranked<K, V> {
+impl<K, V> Default for PriorityMap<K, V> {
     fn default() -> Self {
-        Ranked { values: BTreeMap::new(), order: BTreeSet::new() }
+        PriorityMap { values: BTreeMap::new(), order: BTreeSet::new() }
     }
 }
 
-impl<K: Copy + Ord, V: Copy + Ord> Ranked<K, V> {
+impl<K: Copy + Ord, V: Copy + Ord> PriorityMap<K, V> {
     pub(crate) fn set(&mut self, key: K, value: V) {
         self.remove(&key);
         self.values.insert(key, value);

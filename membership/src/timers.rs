@@ -1,66 +1,66 @@
-//! Timers. Each task has at most one deadline; setting it again replaces it.
+//! The timer table. Each timer has at most one deadline; setting it again replaces the deadline.
 
-use crate::priority_map::Ranked;
+use crate::priority_map::PriorityMap;
 use chinwag_base::{Moment, NodeId};
 
-/// A task that runs at a given time.
+/// A timer. Timers with equal deadlines expire in the order of this enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Task {
-    /// Ping this subject in turn.
+pub(crate) enum Timer {
+    /// Send the regular ping to this subject.
     Ping(NodeId),
-    /// The oldest unanswered ping to this peer has missed its time-out.
-    Missed(NodeId),
-    /// The next round of the investigation of this subject.
-    Round(NodeId),
-    /// The phi of this investigation crosses a threshold now.
-    Judge(NodeId),
-    /// Verifiers for the investigation of this subject that are not connected are dialled.
-    DialVerifiers(NodeId),
+    /// The oldest unanswered ping to this peer times out.
+    PingTimeout(NodeId),
+    /// Start the next round of the investigation of this subject.
+    InvestigationRound(NodeId),
+    /// The phi of this subject crosses a threshold.
+    PhiThreshold(NodeId),
+    /// Dial the indirect probers for this subject that aren't connected.
+    DialProbers(NodeId),
     /// Probe a member that others suspect, shortly before their verdict is due.
-    Check(NodeId),
-    /// Time-out of the verifications of this subject.
-    Verified(NodeId),
-    /// A planned dial is due, or a running one has timed out.
+    CheckSuspect(NodeId),
+    /// An indirect probe of this subject, on behalf of a peer, times out.
+    IndirectProbeTimeout(NodeId),
+    /// A planned dial is due, or a running one times out.
     Dial,
-    /// Knock for this peer, and dial it through relays.
-    Detour(NodeId),
+    /// Send this peer a hole-punch request, and dial it through relays.
+    NatTraversal(NodeId),
     /// Check the relayed connections.
-    Relays,
-    /// Hot news is pushed.
+    CheckRelays,
+    /// Push queued updates.
     Push,
-    /// Views that differ are reconciled.
+    /// Reconcile views that differ.
     Reconcile,
     /// Refute an accusation that arrived too soon after the last refutation.
     Refute,
-    /// A reach call needs a ping round or a report.
-    Calls,
-    /// Take a snapshot of the members for the disk.
-    Store,
+    /// A reach query needs a round of pings or a report.
+    Reach,
+    /// Take a snapshot of the view for the disk.
+    Snapshot,
     /// Close unused connections, and advertise a shorter stall time.
     Housekeeping,
-    /// End of the grace period after the farewell frames.
-    Depart,
+    /// The shutdown announcements have had time to leave.
+    Shutdown,
 }
 
-pub(crate) type Agenda = Ranked<Task, Moment>;
+pub(crate) type Timers = PriorityMap<Timer, Moment>;
 
-impl Agenda {
-    /// Sets the task, unless it is due earlier already.
-    pub(crate) fn set_earlier(&mut self, task: Task, at: Moment) {
-        if self.get(&task).is_none_or(|old| at < old) {
-            self.set(task, at);
+impl Timers {
+    /// Sets a timer, unless it expires earlier already.
+    pub(crate) fn set_earlier(&mut self, timer: Timer, at: Moment) {
+        if self.get(&timer).is_none_or(|old| at < old) {
+            self.set(timer, at);
         }
     }
 
-    pub(crate) fn next(&self) -> Option<Moment> {
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.first().map(|(at, _)| at)
     }
 
-    /// Takes the earliest task that is due.
-    pub(crate) fn pop_due(&mut self, now: Moment) -> Option<Task> {
-        let (_, task) = self.first().filter(|(at, _)| *at <= now)?;
-        self.remove(&task);
-        Some(task)
+    /// Takes the earliest timer that has expired.
+    pub(crate) fn pop_expired(&mut self, now: Moment) -> Option<Timer> {
+        let (_, timer) = self.first().filter(|(at, _)| *at <= now)?;
+        self.remove(&timer);
+        Some(timer)
     }
 }
 
@@ -69,17 +69,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_has_one_time() {
+    fn setting_a_timer_again_replaces_its_deadline() {
         let at = Moment::from_millis;
-        let mut agenda = Agenda::default();
-        agenda.set(Task::Push, at(5));
-        agenda.set(Task::Push, at(9));
-        agenda.set(Task::Dial, at(7));
-        agenda.set_earlier(Task::Dial, at(8));
-        assert_eq!(agenda.next(), Some(at(7)));
-        assert_eq!(agenda.pop_due(at(6)), None);
-        assert_eq!(agenda.pop_due(at(10)), Some(Task::Dial));
-        assert_eq!(agenda.pop_due(at(10)), Some(Task::Push));
-        assert_eq!(agenda.next(), None);
+        let mut timers = Timers::default();
+        timers.set(Timer::Push, at(5));
+        timers.set(Timer::Push, at(9));
+        timers.set(Timer::Dial, at(7));
+        timers.set_earlier(Timer::Dial, at(8));
+        assert_eq!(timers.next_deadline(), Some(at(7)));
+        assert_eq!(timers.pop_expired(at(6)), None);
+        assert_eq!(timers.pop_expired(at(10)), Some(Timer::Dial));
+        assert_eq!(timers.pop_expired(at(10)), Some(Timer::Push));
+        assert_eq!(timers.next_deadline(), None);
     }
 }

@@ -15,7 +15,7 @@ struct Core {
 const CORES: [Core; 3] = [
     Core { file: "gossip/src/gossip.rs", name: "Gossip", open_max: 0, is_alone: true },
     Core { file: "crdt/src/replica.rs", name: "Replica", open_max: 0, is_alone: false },
-    Core { file: "membership/src/membership.rs", name: "Membership", open_max: 15, is_alone: false },
+    Core { file: "membership/src/membership.rs", name: "Membership", open_max: 0, is_alone: true },
 ];
 
 /// The accessible fields of `pub struct NAME` in `source`.

@@ -1,36 +1,39 @@
-//! Dialling: which members to dial, and when to retry.
+//! The dialer: decides which members to dial, and when to retry.
 //!
 //! Every unconnected member has a plan: it is dialled at once when new, then with a back-off from one second to one
-//! minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop rejoins by itself, also
-//! if its own dials don't get through. After a long absence they are dialled up to ten minutes apart, so no isolation is
-//! permanent. Dials for the failure detector ignore the plan.
+//! minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop rejoins by
+//! itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart, so no
+//! isolation is permanent. Dials for the failure detector ignore the plan.
 
-use crate::Event;
-use crate::io::{DialFailure, Lost, Output};
-use crate::membership::Membership;
-use crate::message::Purpose;
-use crate::priority_map::Ranked;
-use crate::random;
-use crate::timers::Task;
+use crate::connect::connections::Route;
+use crate::context::{Context, Effect};
+use crate::detector::links::Links;
+use crate::event::Event;
+use crate::io::{DialFailure, Output};
+use crate::priority_map::PriorityMap;
+use crate::timers::Timer;
+use crate::view::View;
+use crate::view::entry::Entry;
 use chinwag_base::limits::{ADDRESSES_MAX, DIALS_MAX, INVESTIGATIONS_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Shortest and longest wait after a failed dial.
+/// Shortest wait after a failed dial.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
+/// Longest wait after a failed dial.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Longest wait for a member that is away: offline for [`Config::long_absence`](crate::Config::long_absence).
-const BACKOFF_AWAY_MAX: Duration = Duration::from_secs(600);
-/// Concurrent dials to members that are away, so that they don't take the slots of members that may be back.
-const AWAY_DIALS_MAX: usize = 2;
+/// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
+const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
+/// Concurrent dials to such members, so that they don't take the slots of members that may be back.
+const ABSENT_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
-const COURTESY: Duration = Duration::from_millis(500);
+const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
 /// A dial without a result after this time has failed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of addresses from invites and discovery without a known member.
+/// Maximum number of peers that are known only from invites and discovery.
 const SEEDS_MAX: usize = 64;
-/// Concurrent dials for investigations and verifications, on top of the planned ones.
+/// Concurrent dials for investigations and indirect probes, on top of the planned ones.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,253 +45,224 @@ struct Plan {
 /// Running and planned dials.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
-    plans: Ranked<NodeId, Plan>,
-    under_way: BTreeMap<NodeId, Moment>,
+    plans: PriorityMap<NodeId, Plan>,
+    /// The start of each running dial.
+    running: BTreeMap<NodeId, Moment>,
     seeds: BTreeMap<NodeId, Vec<Address>>,
 }
 
+/// Plans.
 impl Dialer {
-    /// Plans a dial for now.
-    pub(crate) fn plan_now(&mut self, now: Moment, peer: NodeId) {
-        self.plans.set(peer, Plan { due: now, failures: 0 });
+    pub(crate) fn plan_now(&mut self, cx: &Context, peer: NodeId) {
+        self.plans.set(peer, Plan { due: cx.now(), failures: 0 });
+    }
+
+    /// Plans the first dial of a member: at once if our id is the smaller one, otherwise after [`TIE_BREAK_DELAY`].
+    pub(crate) fn plan_first_dial(&mut self, cx: &Context, view: &View, peer: NodeId) {
+        if view.should_dial(&peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
+            let due = if cx.me() < peer { cx.now() } else { cx.now() + TIE_BREAK_DELAY };
+            self.plans.set(peer, Plan { due, failures: 0 });
+        }
+    }
+
+    /// Plans a dial of a member that has gone offline or lost its connection.
+    pub(crate) fn plan_redial(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        if self.should_retry(view, &peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
+            self.plans.set(peer, Plan { due: cx.random_deadline(BACKOFF_MIN, BACKOFF_MIN * 2), failures: 0 });
+        }
     }
 
     pub(crate) fn drop_plan(&mut self, peer: &NodeId) {
         self.plans.remove(peer);
     }
 
-    /// The peers that are being dialled.
-    pub(crate) fn running(&self) -> BTreeSet<NodeId> {
-        self.under_way.keys().copied().collect()
+    /// Makes all plans due now, after an outage of the network or a stall of this process.
+    pub(crate) fn reset_backoffs(&mut self, cx: &Context) {
+        let later: Vec<_> = self.plans.iter().filter(|(plan, _)| plan.due > cx.now()).collect();
+        later.into_iter().for_each(|(_, peer)| self.plan_now(cx, peer));
     }
 
-    pub(crate) fn is_running(&self, peer: &NodeId) -> bool {
-        self.under_way.contains_key(peer)
+    /// Adds addresses from an invite or from discovery, and plans to dial them.
+    pub(crate) fn add_seed(&mut self, cx: &Context, view: &View, peer: NodeId, mut addresses: Vec<Address>) {
+        // In a partial mesh, the observers of an online member stay connected to it.
+        if peer == cx.me() || cx.is_connected(&peer) || !view.should_dial(&peer) {
+            return;
+        }
+        addresses.truncate(ADDRESSES_MAX);
+        if self.seeds.get(&peer) == Some(&addresses) {
+            return; // Discovery repeats itself; keep the schedule.
+        }
+        if self.seeds.len() >= SEEDS_MAX
+            && !self.seeds.contains_key(&peer)
+            && let Some(worst) = self.seeds.keys().copied().max_by_key(|seed| self.failures(seed))
+        {
+            self.drop_seed(&worst);
+        }
+        self.seeds.insert(peer, addresses);
+        self.plan_now(cx, peer);
     }
 
-    /// Drops a seed that has become an ordinary member.
     pub(crate) fn drop_seed(&mut self, peer: &NodeId) {
         self.seeds.remove(peer);
     }
 
-    fn drop_most_hopeless_seed(&mut self) {
-        if let Some(peer) = self.seeds.keys().copied().max_by_key(|peer| self.failures(peer)) {
-            self.seeds.remove(&peer);
+    /// Sets the timer for the next planned dial or timeout.
+    pub(crate) fn schedule(&self, cx: &mut Context) {
+        let plan = self.plans.first().filter(|_| self.running.len() < DIALS_MAX).map(|(plan, _)| plan.due);
+        let timeout = self.running.values().map(|started| *started + DIAL_TIMEOUT).min();
+        cx.update_timer(Timer::Dial, plan.into_iter().chain(timeout).min());
+    }
+}
+
+/// Dials.
+impl Dialer {
+    /// Starts the planned dials that are due, up to the limit.
+    pub(crate) fn start_due(&mut self, cx: &mut Context, view: &View, links: &Links) {
+        while self.running.len() < DIALS_MAX {
+            let due = self.plans.first().filter(|(plan, _)| plan.due <= cx.now());
+            let Some((Plan { failures, .. }, peer)) = due else { break };
+            let is_wanted = view.should_dial(&peer) || self.seeds.contains_key(&peer);
+            let absent_dials = || self.running.keys().filter(|id| self.is_long_absent(cx, view, id)).count();
+            if cx.is_connected(&peer) || !is_wanted || view.has_stopped() {
+                self.drop_plan(&peer);
+            } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= ABSENT_DIALS_MAX {
+                self.plans.set(peer, Plan { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
+            } else {
+                self.plans.set(peer, Plan { due: cx.now() + BACKOFF_MAX, failures });
+                self.dial(cx, view, links, peer);
+            }
         }
+    }
+
+    /// Dials regardless of the plan.
+    pub(crate) fn dial_now(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        if self.running.len() < URGENT_DIALS_MAX {
+            self.dial(cx, view, links, peer);
+        }
+    }
+
+    /// Dials in place of a running dial.
+    pub(crate) fn restart(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        if !view.has_stopped() {
+            self.running.remove(&peer);
+            self.dial_now(cx, view, links, peer);
+        }
+    }
+
+    /// Restarts all dials, because this machine is on another network. Possible relays come first.
+    pub(crate) fn on_network_changed(&mut self, cx: &mut Context, view: &View, links: &Links) {
+        let mut peers = self.running();
+        peers.extend(view.online_peers().filter(|peer| view.should_dial(peer)));
+        let mut peers = Vec::from_iter(peers);
+        peers.sort_by_key(|peer| !view.is_publicly_reachable(peer));
+        peers.into_iter().for_each(|peer| self.restart(cx, view, links, peer));
+        self.reset_backoffs(cx);
+    }
+
+    fn dial(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        if cx.connections().is_direct(&peer) || self.is_running(&peer) || peer == cx.me() {
+            return;
+        }
+        if !view.contains(&peer) && view.access().list().removal(&peer).is_some() {
+            return self.drop_plan(&peer);
+        }
+        let seeded = self.seeds.get(&peer).map_or(&[][..], Vec::as_slice);
+        let announced = view.get(&peer).map_or(&[][..], Entry::addresses).iter();
+        let announced =
+            announced.filter(|at| !seeded.contains(at) && !is_hairpin(cx, view, links, &peer, at));
+        let addresses: Vec<Address> = seeded.iter().chain(announced).copied().collect();
+        if addresses.is_empty() {
+            return; // The peer has to dial us.
+        }
+        cx.output(Output::Dial { peer, addresses });
+        if cx.is_connected(&peer) {
+            return; // The relayed connection stays if the dial fails.
+        }
+        cx.effect(Effect::TraverseNat(peer));
+        self.running.insert(peer, cx.now());
+        if let Some(plan) = self.plans.get(&peer) {
+            // The dial's outcome sets the next plan; until then the plan must not become due.
+            self.plans.set(peer, Plan { due: cx.now() + BACKOFF_MAX, ..plan });
+        }
+    }
+}
+
+/// Results.
+impl Dialer {
+    /// Ends the dial of a peer that has connected. Returns whether one was running.
+    pub(crate) fn on_connected(&mut self, peer: &NodeId) -> bool {
+        self.drop_plan(peer);
+        self.running.remove(peer).is_some()
+    }
+
+    pub(crate) fn on_disconnected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        self.plan_redial(cx, view, peer);
+        // Most likely only its relay has failed.
+        if cx.connections().last_relay(&peer).is_some() && view.is_online(&peer) && view.should_dial(&peer) {
+            cx.effect(Effect::TraverseNat(peer));
+        }
+    }
+
+    /// Plans the next dial, with exponential back-off.
+    pub(crate) fn on_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
+        self.running.remove(&peer);
+        if cx.is_connected(&peer) {
+            return;
+        }
+        if let DialFailure::Denied(why) = why {
+            cx.event(Event::Denied { peer, why: why.clone() });
+        }
+        let is_relay = cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id));
+        let failures = if is_relay { 0 } else { self.failures(&peer) };
+        let is_unlikely = self.is_long_absent(cx, view, &peer) || view.access().own_eviction().is_some();
+        let longest = if is_unlikely { BACKOFF_ABSENT_MAX } else { BACKOFF_MAX };
+        let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
+        let due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
+        if self.should_retry(view, &peer) {
+            self.plans.set(peer, Plan { due, failures: failures + 1 });
+        }
+    }
+}
+
+/// Queries.
+impl Dialer {
+    /// The peers that are being dialled.
+    pub(crate) fn running(&self) -> BTreeSet<NodeId> {
+        self.running.keys().copied().collect()
+    }
+
+    pub(crate) fn is_running(&self, peer: &NodeId) -> bool {
+        self.running.contains_key(peer)
+    }
+
+    /// The peers whose dial has run for too long.
+    pub(crate) fn timed_out(&self, cx: &Context) -> Vec<NodeId> {
+        let late = self.running.iter().filter(|(_, started)| cx.now().since(**started) >= DIAL_TIMEOUT);
+        late.map(|(peer, _)| *peer).collect()
     }
 
     fn failures(&self, peer: &NodeId) -> u32 {
         self.plans.get(peer).map_or(0, |plan| plan.failures)
     }
 
-    /// Makes all plans due now, after the network or this process was away.
-    pub(crate) fn hasten(&mut self, now: Moment) {
-        let later: Vec<_> = self.plans.iter().filter(|(plan, _)| plan.due > now).collect();
-        for (_, peer) in later {
-            self.plans.set(peer, Plan { due: now, failures: 0 });
-        }
+    fn should_retry(&self, view: &View, peer: &NodeId) -> bool {
+        view.contains(peer) && view.should_dial(peer) || self.seeds.contains_key(peer)
     }
 
-    fn next(&self) -> Option<Moment> {
-        let free = self.under_way.len() < DIALS_MAX;
-        let plan = self.plans.first().filter(|_| free).map(|(plan, _)| plan.due);
-        let timeout = self.under_way.values().map(|began| *began + DIAL_TIMEOUT).min();
-        plan.into_iter().chain(timeout).min()
+    fn is_long_absent(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
+        let offline_for = view.get(peer).and_then(|entry| entry.offline_for(cx.now()));
+        // The first dial after a start, a discovery or a change of network is never delayed.
+        offline_for.is_some_and(|time| time >= cx.config().long_absence) && self.failures(peer) > 0
     }
 }
 
-impl Membership {
-    pub(crate) fn on_seed(&mut self, now: Moment, peer: NodeId, mut addresses: Vec<Address>) {
-        if peer == self.me.id() || self.is_connected(&peer) {
-            return;
-        }
-        addresses.truncate(ADDRESSES_MAX);
-        if self.view.is_present(&peer) && !self.is_dialled(&peer) {
-            return; // In a partial mesh, its observers stay connected to it.
-        }
-        if self.dialer.seeds.get(&peer) == Some(&addresses) {
-            return; // Discovery repeats itself; keep the schedule.
-        }
-        if self.dialer.seeds.len() >= SEEDS_MAX && !self.dialer.seeds.contains_key(&peer) {
-            self.dialer.drop_most_hopeless_seed();
-        }
-        self.dialer.seeds.insert(peer, addresses);
-        self.dialer.plan_now(now, peer);
-    }
-
-    pub(crate) fn on_connected(&mut self, now: Moment, peer: NodeId) {
-        self.dialer.drop_plan(&peer);
-        let dialled = self.dialer.under_way.remove(&peer).is_some();
-        self.mesh.on_connected(now, peer, dialled);
-        self.detector.on_connected(peer);
-        let back = self.view.is_lost(&peer);
-        self.say_hello(now, peer);
-        self.announce_leave(peer);
-        self.sign_of_life(now, peer);
-        // Measures the round trip, and sends the peer our belief about it.
-        self.ping(now, peer, Purpose::Check, None);
-        self.detect(now, |d, _, fx| d.ask_reached(fx, peer));
-        self.news.freshen();
-        if back {
-            self.dialer.hasten(now);
-        }
-        self.make_room(now);
-    }
-
-    pub(crate) fn on_disconnected(&mut self, now: Moment, peer: NodeId, reason: Lost) {
-        if !self.mesh.on_disconnected(&peer) {
-            return;
-        }
-        self.detector.on_disconnected(&mut self.agenda, &peer);
-        self.exchange.on_disconnected(&peer);
-        self.enrolment.on_disconnected(&peer);
-        if self.view.get(&peer).is_none() {
-            self.detector.forget(&peer, false);
-        }
-        let is_broken = reason != Lost::Local && self.view.is_present(&peer);
-        if is_broken && self.detect(now, |d, cx, fx| d.on_broken(cx, fx, peer)) {
-            return; // The verdict has planned the next dial.
-        }
-        self.plan_redial(now, peer);
-        if self.mesh.routes().relay_of(&peer).is_some()
-            && self.view.is_present(&peer)
-            && self.is_dialled(&peer)
-        {
-            // Most likely only its relay has failed.
-            self.plan_detour(now, peer);
-        }
-    }
-
-    pub(crate) fn on_dial_failed(&mut self, now: Moment, peer: NodeId, why: DialFailure) {
-        self.dialer.under_way.remove(&peer);
-        if self.is_connected(&peer) {
-            return;
-        }
-        if let DialFailure::Denied(why) = &why {
-            self.event(Event::Denied { peer, why: why.clone() });
-        }
-        let failures = if self.is_needed_as_relay(&peer) { 0 } else { self.dialer.failures(&peer) };
-        let away = self.is_away(now, &peer);
-        let longest = if away || self.eviction().is_some() { BACKOFF_AWAY_MAX } else { BACKOFF_MAX };
-        let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
-        let wait = random::between(&mut self.rng, wait.mul_f64(0.75), wait.mul_f64(1.25));
-        if self.is_awaited(&peer) {
-            self.dialer.plans.set(peer, Plan { due: now + wait, failures: failures + 1 });
-        }
-        self.note_failed_dial(now, &peer, &why);
-        self.detect(now, |d, cx, fx| d.on_dial_failed(cx, fx, peer, why));
-    }
-
-    /// Dials in place of a running dial.
-    pub(crate) fn dial_anew(&mut self, now: Moment, peer: NodeId) {
-        if !self.me.has_stopped() {
-            self.dialer.under_way.remove(&peer);
-            self.dial_now(now, peer);
-        }
-    }
-
-    /// Dials regardless of the plan.
-    pub(crate) fn dial_now(&mut self, now: Moment, peer: NodeId) {
-        if self.dialer.under_way.len() < URGENT_DIALS_MAX {
-            self.dial(now, peer);
-        }
-    }
-
-    fn dial(&mut self, now: Moment, peer: NodeId) {
-        if self.mesh.is_direct(&peer) || self.dialer.is_running(&peer) || peer == self.me.id() {
-            return;
-        }
-        if self.view.get(&peer).is_none() && self.roll().removal(&peer).is_some() {
-            return self.dialer.drop_plan(&peer);
-        }
-        let mut addresses = self.dialer.seeds.get(&peer).cloned().unwrap_or_default();
-        if let Some(record) = self.view.get(&peer).map(|entry| &entry.record) {
-            let known = record
-                .statement()
-                .addresses
-                .iter()
-                .filter(|a| !addresses.contains(a) && !self.is_hairpin(&peer, a));
-            let known: Vec<Address> = known.copied().collect();
-            addresses.extend(known);
-        }
-        if addresses.is_empty() {
-            return; // No known address: the peer has to dial us.
-        }
-        self.emit(Output::Dial { peer, addresses });
-        if self.is_connected(&peer) {
-            return; // The relayed connection stays if the dial fails.
-        }
-        self.plan_detour(now, peer);
-        self.dialer.under_way.insert(peer, now);
-        if let Some(plan) = self.dialer.plans.get(&peer) {
-            // The dial's outcome sets the next plan; until then the plan must not become due.
-            self.dialer.plans.set(peer, Plan { due: now + BACKOFF_MAX, ..plan });
-        }
-    }
-
-    pub(crate) fn dial_due(&mut self, now: Moment) {
-        let late: Vec<NodeId> = self
-            .dialer
-            .under_way
-            .iter()
-            .filter(|(_, began)| now.since(**began) >= DIAL_TIMEOUT)
-            .map(|(peer, _)| *peer)
-            .collect();
-        for peer in late {
-            self.on_dial_failed(now, peer, DialFailure::TimedOut);
-        }
-        while self.dialer.under_way.len() < DIALS_MAX {
-            let due = self.dialer.plans.first().filter(|(plan, _)| plan.due <= now);
-            let Some((Plan { due, failures }, peer)) = due else { break };
-            let is_wanted = self.is_dialled(&peer) || self.dialer.seeds.contains_key(&peer);
-            if self.is_connected(&peer) || !is_wanted || self.me.has_stopped() {
-                self.dialer.drop_plan(&peer);
-                continue;
-            }
-            if self.is_away(now, &peer) && self.away_dials(now) >= AWAY_DIALS_MAX {
-                let due = now + random::between(&mut self.rng, BACKOFF_MIN, DIAL_TIMEOUT);
-                self.dialer.plans.set(peer, Plan { due, failures });
-                continue;
-            }
-            let plan = Plan { due: due.max(now) + BACKOFF_MAX, failures };
-            self.dialer.plans.set(peer, plan);
-            self.dial(now, peer);
-        }
-    }
-
-    fn is_away(&self, now: Moment, peer: &NodeId) -> bool {
-        let offline_for = self.view.get(peer).and_then(|entry| entry.offline_for(now));
-        // The first dial after a start, a discovery or a change of network is never delayed.
-        offline_for.is_some_and(|time| time >= self.config.long_absence) && self.dialer.failures(peer) > 0
-    }
-
-    fn away_dials(&self, now: Moment) -> usize {
-        self.dialer.under_way.keys().filter(|peer| self.is_away(now, peer)).count()
-    }
-
-    /// Plans the first dial of a new member: at once if our id is the smaller one, otherwise after [`COURTESY`].
-    pub(crate) fn plan_first_dial(&mut self, now: Moment, peer: NodeId) {
-        if self.is_dialled(&peer) && !self.is_connected(&peer) && !self.dialer.under_way.contains_key(&peer) {
-            let due = if self.me.id() < peer { now } else { now + COURTESY };
-            self.dialer.plans.set(peer, Plan { due, failures: 0 });
-        }
-    }
-
-    pub(crate) fn plan_redial(&mut self, now: Moment, peer: NodeId) {
-        if self.is_awaited(&peer) && !self.is_connected(&peer) && !self.dialer.under_way.contains_key(&peer) {
-            let due = now + random::between(&mut self.rng, BACKOFF_MIN, BACKOFF_MIN * 2);
-            self.dialer.plans.set(peer, Plan { due, failures: 0 });
-        }
-    }
-
-    fn is_awaited(&self, peer: &NodeId) -> bool {
-        self.view.get(peer).is_some() && self.is_dialled(peer) || self.dialer.seeds.contains_key(peer)
-    }
-
-    pub(crate) fn schedule_dials(&mut self) {
-        match self.dialer.next() {
-            Some(at) => self.agenda.set(Task::Dial, at),
-            None => self.agenda.remove(&Task::Dial),
-        }
-    }
+/// Whether `address` is the outside of our own router, and the online member was connected on its inside. Most routers
+/// drop such a dial, and its timeout would hide that the member's host refuses connections.
+fn is_hairpin(cx: &Context, view: &View, links: &Links, peer: &NodeId, address: &Address) -> bool {
+    let has_private = |entry: &Entry| entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
+    address.is_public()
+        && view.own_addresses().iter().any(|own| own.socket.ip() == address.socket.ip())
+        && cx.connections().last_route(peer) == Route::Near
+        && links.last_heard(peer).is_some()
+        && view.get(peer).is_some_and(|entry| entry.is_online() && has_private(entry))
 }

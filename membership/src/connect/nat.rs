@@ -1,236 +1,303 @@
-//! Detours: connecting to a member that a plain dial doesn't reach, because it is behind a NAT.
+//! NAT traversal: connecting to a member that a plain dial doesn't reach.
 //!
 //! A NAT lets in only answers to packets that went out. If two members dial each other at about the same time, each dial
 //! opens the NAT for the other one (Ford, Srisuresh, Kegel: *Peer-to-Peer Communication Across Network Address
 //! Translators*, USENIX 2005, section 3). So when a dial hasn't succeeded after [`HEAD_START`], this node does two things:
 //!
-//! - It sends a *knock* through other members. The peer answers by dialling the addresses in our signed record.
-//! - It dials through a *relay*, a member that is directly connected to both. Knocks go on at growing intervals, and a
-//!   direct connection replaces the relayed one.
+//! - It sends a *hole-punch request* through other members. The peer then dials the addresses in our signed record.
+//! - It dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
+//!   intervals, and a direct connection replaces the relayed one.
 //!
-//! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled through another
-//! relay. Meanwhile the peer's silence is no evidence against it: see `verification`.
+//! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled through
+//! another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
 
-use crate::Event;
 use crate::connect::connections::Route;
-use crate::evidence::Evidence;
+use crate::context::{Context, Effect};
+use crate::detector::links::Links;
+use crate::event::Event;
 use crate::io::Output;
-use crate::membership::Membership;
-use crate::message::{Knock, Message, Purpose};
-use crate::random;
-use crate::timers::Task;
-use crate::view::Entry;
+use crate::message::{Knock, Message};
+use crate::timers::Timer;
+use crate::view::View;
 use chinwag_base::{Address, Lane, Moment, NodeId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a direct dial runs before a detour begins.
+/// Time for which a direct dial runs before NAT traversal begins.
 const HEAD_START: Duration = Duration::from_millis(500);
-/// Interval of dials through relays while a direct dial of a live member runs.
-const RETRY: Duration = Duration::from_secs(1);
-/// The best relays that a detour tries. One more is chosen at random, in case those refuse.
+/// Interval of dials through relays while a direct dial of an online member runs.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of best relays that are tried. One more is chosen at random, in case those refuse.
 const RELAYS: usize = 2;
 /// Interval of the checks of relayed connections.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
-/// A relay that has been quiet for this long is pinged.
-const QUIET_MAX: Duration = Duration::from_millis(750);
-/// How long after a missed ping a relayed connection is given up. A full line delays pings by less.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// If another relay hasn't reached a peer for this long, the failure of its last relay no longer excuses the peer.
-const EXCUSE_MAX: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A relay that has sent no frame for this long is pinged.
+const RELAY_IDLE_MAX: Duration = Duration::from_millis(750);
+/// Time after a ping's timeout at which a relayed connection is replaced. A congested link delays pings by less.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
+/// If another relay hasn't reached a peer for this long, the failure of its last relay no longer explains its silence.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Seconds between hole-punch requests to one peer. The last interval repeats.
+const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
+/// Dials that peers can cause are counted over this time. A NAT stays open for longer than this after a dial.
+const RATE_WINDOW: Duration = Duration::from_secs(10);
+/// Dials per window in answer to hole-punch requests, so that a member can't aim this node's packets at a host.
+const PUNCH_DIALS_MAX: u32 = 8;
+/// Dials per window for new addresses of one member, for the same reason. One move changes a record twice.
+const NEW_ADDRESS_DIALS_MAX: u32 = 4;
 
-/// Dials.
-impl Membership {
-    /// How a peer is connected, if it is.
-    pub fn route(&self, peer: &NodeId) -> Option<Route> {
-        self.is_connected(peer).then(|| self.mesh.routes().of(peer))
+/// The attempts to connect directly to peers behind NATs. Empty in an overlay on one LAN.
+#[derive(Debug, Default)]
+pub(crate) struct NatTraversal {
+    peers: BTreeMap<NodeId, Traversal>,
+    punch_dials: RateLimit,
+}
+
+/// The attempts to connect to one peer.
+#[derive(Debug, Default)]
+struct Traversal {
+    /// Index into [`PUNCH_INTERVALS_S`].
+    punches: usize,
+    next_punch: Moment,
+    punch_dials: RateLimit,
+    new_address_dials: RateLimit,
+    /// Time since which its relayed connection is silent or closed.
+    failing_since: Option<Moment>,
+}
+
+impl Traversal {
+    /// Notes whether the relayed connection is failing, and returns for how long it has been.
+    fn failing_for(&mut self, now: Moment, is_failing: bool) -> Duration {
+        let since = self.failing_since.filter(|_| is_failing).unwrap_or(now);
+        self.failing_since = is_failing.then_some(since);
+        now.since(since)
     }
+}
 
-    pub(crate) fn on_route(&mut self, now: Moment, peer: NodeId, route: Route) {
-        if !self.is_connected(&peer) {
+/// Counts events in a fixed [`RATE_WINDOW`].
+#[derive(Debug, Default)]
+struct RateLimit {
+    window_end: Moment,
+    count: u32,
+}
+
+impl RateLimit {
+    /// Counts an event. Returns whether it is one of the first `max` in its window.
+    fn allow(&mut self, now: Moment, max: u32) -> bool {
+        if now >= self.window_end {
+            *self = RateLimit { window_end: now + RATE_WINDOW, count: 0 };
+        }
+        self.count = self.count.saturating_add(1);
+        self.count <= max
+    }
+}
+
+/// Routes and dials.
+impl NatTraversal {
+    /// Records the route of a connection. `dialling` are the peers with a running dial.
+    pub(crate) fn on_route(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        peer: NodeId,
+        route: Route,
+        dialling: BTreeSet<NodeId>,
+    ) {
+        if !cx.is_connected(&peer) {
             return;
         }
-        self.mesh.routes_mut().set(peer, route);
+        self.set_route(cx, peer, route);
         if let Route::Relay(_) = route {
-            return self.agenda.set_earlier(Task::Relays, now + CHECK_EVERY);
+            return cx.set_timer_earlier(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
         }
-        if self.is_needed_as_relay(&peer) {
-            // The members behind it had no way to answer.
-            self.detector.void(now, &mut self.agenda, &Evidence::Offline);
+        if cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id)) {
+            cx.effect(Effect::RelayRestored);
         }
         if route == Route::Internet {
             // It may be the first member that can relay.
-            self.dialer.running().into_iter().for_each(|dialled| self.plan_detour(now, dialled));
+            dialling.into_iter().for_each(|peer| schedule(cx, peer));
         }
     }
 
-    /// Whether `address` is the outside of our own router, and the live member was connected on its inside. Most routers drop such
-    /// a dial, and its time-out would hide that the member's host refuses connections.
-    pub(crate) fn is_hairpin(&self, peer: &NodeId, address: &Address) -> bool {
-        let is_ours = |own: &Address| own.socket.ip() == address.socket.ip();
-        let has_private = |entry: &Entry| {
-            entry.record.statement().addresses.iter().any(|at| !at.is_public() && !at.is_loopback())
-        };
-        address.is_public()
-            && self.me.identity().addresses.iter().any(is_ours)
-            && self.mesh.routes().of(peer) == Route::Near
-            && self.detector.heard(peer).is_some()
-            && self.view.get(peer).is_some_and(|entry| entry.is_present() && has_private(entry))
-    }
-
-    /// Plans the detour of a dial: at once if the last connection needed a relay.
-    pub(crate) fn plan_detour(&mut self, now: Moment, peer: NodeId) {
-        let routes = self.mesh.routes();
-        if !routes.are_all_near() {
-            let due = if routes.relay_of(&peer).is_some() { now } else { now + HEAD_START };
-            self.agenda.set_earlier(Task::Detour(peer), due);
+    fn set_route(&mut self, cx: &mut Context, peer: NodeId, route: Route) {
+        cx.connections_mut().set_route(peer, route);
+        match route {
+            Route::Relay(_) => self.traversal(peer).failing_since = None,
+            Route::Near | Route::Internet => drop(self.peers.remove(&peer)),
         }
     }
 
-    pub(crate) fn take_detour(&mut self, now: Moment, peer: NodeId) {
-        if self.is_connected(&peer) || self.me.has_stopped() {
+    /// Dials an unconnected peer through relays, and punches a hole if that is due.
+    pub(crate) fn attempt(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        links: &Links,
+        peer: NodeId,
+        is_dialling: bool,
+    ) {
+        if cx.is_connected(&peer) || view.has_stopped() {
             return;
         }
-        let is_present = self.view.is_present(&peer);
-        if is_present && self.dialer.is_running(&peer) {
-            self.agenda.set(Task::Detour(peer), now + RETRY);
+        if view.is_online(&peer) && is_dialling {
+            cx.set_timer(Timer::NatTraversal(peer), cx.now() + RETRY_INTERVAL);
         }
-        let relays = self.choose_relays(now, &peer);
+        let relays = choose_relays(cx, view, links, peer);
         let Some(&best) = relays.first() else { return };
-        // A member that is open, and known to relay, would reach the peer if it were alive.
-        let is_proven =
-            self.is_open(&best) && self.connected().any(|id| self.route(&id) == Some(Route::Relay(best)));
-        let routes = self.mesh.routes_mut();
-        if routes.relay_of(&peer).is_some()
-            && routes.detour(peer).failing_for(now, true) >= EXCUSE_MAX
+        // A publicly reachable member that is known to relay would reach the peer if it were alive.
+        let is_proven = view.is_publicly_reachable(&best)
+            && cx.connections().relayed().any(|(id, relay)| relay == best && cx.is_connected(&id));
+        if cx.connections().last_relay(&peer).is_some()
+            && self.traversal(peer).failing_for(cx.now(), true) >= FAILOVER_TIMEOUT
             && is_proven
         {
-            routes.set(peer, Route::Relay(best));
+            self.set_route(cx, peer, Route::Relay(best));
         }
-        if is_present {
-            self.knock(now, peer, &relays);
+        if view.is_online(&peer) {
+            self.punch(cx, view, peer, &relays);
         }
-        self.emit(Output::DialThrough { peer, relays });
+        cx.output(Output::DialThrough { peer, relays });
     }
 
     /// Dials a member whose record has a new public address. A running dial has the old ones.
-    pub(crate) fn follow_move(&mut self, now: Moment, peer: NodeId) {
-        let is_wanted = self.is_dialled(&peer) && !self.mesh.is_direct(&peer);
-        if is_wanted && self.mesh.routes_mut().detour(peer).take_move(now) {
-            self.dial_anew(now, peer);
-        }
-    }
-
-    /// This machine is on another network: running dials and the silence of peers mean nothing.
-    pub(crate) fn on_moved(&mut self, now: Moment) {
-        self.detector.void(now, &mut self.agenda, &Evidence::Offline);
-        self.mesh.routes_mut().restart_detours();
-        let mut peers = self.dialer.running();
-        peers.extend(self.alive_peers().filter(|peer| self.is_dialled(peer)));
-        let mut peers = Vec::from_iter(peers);
-        peers.sort_by_key(|peer| !self.is_open(peer));
-        peers.into_iter().for_each(|peer| self.dial_anew(now, peer));
-        self.dialer.hasten(now);
-    }
-}
-
-/// Knocks.
-impl Membership {
-    /// If a knock is due, sends it through these members and dials.
-    fn knock(&mut self, now: Moment, peer: NodeId, through: &[NodeId]) {
-        let is_open = self.is_open(&peer);
-        if !self.mesh.routes_mut().detour(peer).take_knock(now, is_open) {
+    pub(crate) fn on_address_changed(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        if !view.should_dial(&peer) || cx.connections().is_direct(&peer) {
             return;
         }
-        let knock = Knock { from: self.me.id(), to: peer };
-        through.iter().for_each(|member| self.send(*member, Lane::Probe, Message::Knock(knock)));
-        self.event(Event::Knocked { peer });
-        self.dial_now(now, peer);
+        let traversal = self.traversal(peer);
+        if traversal.new_address_dials.allow(cx.now(), NEW_ADDRESS_DIALS_MAX) {
+            (traversal.punches, traversal.next_punch) = (0, cx.now());
+            cx.effect(Effect::RestartDial(peer));
+        }
     }
 
-    pub(crate) fn on_knock(&mut self, now: Moment, sender: NodeId, knock: Knock) {
-        let Knock { from, to } = knock;
-        if to != self.me.id() {
-            // Only the first hop forwards it.
-            if sender == from {
-                self.send(to, Lane::Probe, Message::Knock(knock));
-            }
+    /// Pings the relays in use, replaces those that fail, and punches holes for direct connections.
+    pub(crate) fn check_relays(&mut self, cx: &mut Context, view: &View, links: &Links) {
+        let relayed: Vec<_> = cx.connections().relayed().filter(|(peer, _)| cx.is_connected(peer)).collect();
+        if relayed.is_empty() || view.has_stopped() {
             return;
         }
-        let is_wanted =
-            self.view.get(&from).is_some() && !self.mesh.is_direct(&from) && !self.me.has_stopped();
-        if is_wanted && self.mesh.routes_mut().take_answer(now, from) {
-            self.dial_now(now, from);
-        }
-    }
-}
-
-/// Relays.
-impl Membership {
-    /// The members to ask for a circuit to `peer`, best first: open ones, then by round trip.
-    fn choose_relays(&mut self, now: Moment, peer: &NodeId) -> Vec<NodeId> {
-        let assigned = self.want_assigned_relays(now, peer);
-        let may_relay = |id: &NodeId| {
-            let is_outward = self.route(id) == Some(Route::Internet) || self.is_open(id);
-            is_outward && self.mesh.is_direct(id) && !self.detector.is_overdue(id)
-        };
-        let mut relays: Vec<NodeId> = self.connected().filter(may_relay).collect();
-        relays.sort_by_cached_key(|id| {
-            (!assigned.contains(id), !self.is_open(id), self.round_trip(id).unwrap_or(Duration::MAX))
-        });
-        let others = relays.split_off(RELAYS.min(relays.len()));
-        relays.extend(random::sample(&mut self.rng, others, 1));
-        relays
-    }
-
-    /// In a partial mesh two members may have no peer in common. So a member that isn't open stays connected to the open
-    /// members whose ids follow its own. Connects to those of `member`, and returns them.
-    pub(crate) fn want_assigned_relays(&mut self, now: Moment, member: &NodeId) -> Vec<NodeId> {
-        if !self.mesh.is_partial() || self.mesh.routes().are_all_near() || self.is_open(member) {
-            return Vec::new();
-        }
-        let mut open: Vec<NodeId> = self.alive_peers().filter(|id| self.is_open(id)).collect();
-        open.sort_by_key(|id| id < member);
-        open.truncate(RELAYS);
-        open.iter().for_each(|relay| self.on_wanted(now, *relay));
-        open
-    }
-
-    fn is_open(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some_and(|entry| entry.record.statement().addresses.iter().any(Address::is_open))
-    }
-
-    /// Whether live members were connected through this one, and have found no other route.
-    pub(crate) fn is_needed_as_relay(&self, id: &NodeId) -> bool {
-        let mut relayed = self.mesh.routes().relayed();
-        relayed.any(|(peer, relay)| relay == *id && self.view.is_present(&peer) && !self.is_connected(&peer))
-    }
-
-    /// Pings the relays in use, replaces those that fail, and knocks for direct connections.
-    pub(crate) fn check_relays(&mut self, now: Moment) {
-        let relayed: Vec<_> =
-            self.mesh.routes().relayed().filter(|(peer, _)| self.is_connected(peer)).collect();
-        if relayed.is_empty() || self.me.has_stopped() {
-            return;
-        }
-        self.agenda.set(Task::Relays, now + CHECK_EVERY);
+        cx.set_timer(Timer::CheckRelays, cx.now() + CHECK_INTERVAL);
         for relay in relayed.iter().map(|(_, relay)| *relay).collect::<BTreeSet<_>>() {
-            self.on_wanted(now, relay);
-            if self.detector.heard(&relay).is_none_or(|heard| now.since(heard) >= QUIET_MAX) {
-                self.ping(now, relay, Purpose::Check, None);
+            cx.effect(Effect::KeepConnected(relay));
+            if links.last_heard(&relay).is_none_or(|heard| cx.now().since(heard) >= RELAY_IDLE_MAX) {
+                cx.effect(Effect::Ping(relay));
             }
         }
         for (peer, relay) in relayed {
-            self.knock(now, peer, &[peer]);
-            let is_failing = self.detector.is_overdue(&relay) || self.detector.is_overdue(&peer);
-            if self.mesh.routes_mut().detour(peer).failing_for(now, is_failing) >= SILENCE_MAX {
-                let mut relays = self.choose_relays(now, &peer);
+            self.punch(cx, view, peer, &[peer]);
+            let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
+            if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
+                let mut relays = choose_relays(cx, view, links, peer);
                 // The connection is closed first, so only for a relay that the peer should reach too.
-                relays.retain(|other| *other != relay && self.is_open(other));
+                relays.retain(|other| *other != relay && view.is_publicly_reachable(other));
                 if !relays.is_empty() {
-                    self.emit(Output::DialThrough { peer, relays });
+                    cx.output(Output::DialThrough { peer, relays });
                 }
             }
         }
     }
+
+    /// Restarts all back-offs, because this node has another address.
+    pub(crate) fn reset(&mut self) {
+        self.peers.clear();
+    }
+
+    /// Forgets the nodes that are neither connected nor members.
+    pub(crate) fn prune(&mut self, cx: &mut Context, view: &View) {
+        cx.connections_mut().prune_routes(|peer| view.contains(peer));
+        self.peers.retain(|peer, _| cx.is_connected(peer) || view.contains(peer));
+    }
+
+    fn traversal(&mut self, peer: NodeId) -> &mut Traversal {
+        self.peers.entry(peer).or_default()
+    }
+}
+
+/// Hole punching.
+impl NatTraversal {
+    /// If a hole-punch request is due, sends it through these members and dials.
+    fn punch(&mut self, cx: &mut Context, view: &View, peer: NodeId, through: &[NodeId]) {
+        let traversal = self.traversal(peer);
+        if cx.now() < traversal.next_punch {
+            return;
+        }
+        traversal.next_punch = cx.now() + Duration::from_secs(PUNCH_INTERVALS_S[traversal.punches]);
+        // Only a passing fault keeps a publicly reachable peer relayed, so its intervals stay short.
+        let last = if view.is_publicly_reachable(&peer) { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
+        traversal.punches = (traversal.punches + 1).min(last);
+        let request = Knock { from: cx.me(), to: peer };
+        through.iter().for_each(|member| cx.send(*member, Lane::Probe, Message::Knock(request)));
+        cx.event(Event::Knocked { peer });
+        cx.effect(Effect::Dial(peer));
+    }
+
+    /// Dials the author of a hole-punch request to this node, and forwards a request to another member.
+    pub(crate) fn on_hole_punch(&mut self, cx: &mut Context, view: &View, sender: NodeId, request: Knock) {
+        let Knock { from, to } = request;
+        if to != cx.me() {
+            // Only the first hop forwards it.
+            if sender == from {
+                cx.send(to, Lane::Probe, Message::Knock(request));
+            }
+            return;
+        }
+        if view.contains(&from)
+            && !cx.connections().is_direct(&from)
+            && !view.has_stopped()
+            && self.traversal(from).punch_dials.allow(cx.now(), 1)
+            && self.punch_dials.allow(cx.now(), PUNCH_DIALS_MAX)
+        {
+            cx.effect(Effect::Dial(from));
+        }
+    }
+}
+
+/// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
+pub(crate) fn schedule(cx: &mut Context, peer: NodeId) {
+    if !cx.connections().are_all_local() {
+        let due = if cx.connections().last_relay(&peer).is_some() { cx.now() } else { cx.now() + HEAD_START };
+        cx.set_timer_earlier(Timer::NatTraversal(peer), due);
+    }
+}
+
+/// The members to ask for a circuit to `peer`, best first: publicly reachable ones, then by round trip.
+fn choose_relays(cx: &mut Context, view: &View, links: &Links, peer: NodeId) -> Vec<NodeId> {
+    let assigned = connect_assigned_relays(cx, view, peer);
+    let connections = cx.connections();
+    let can_relay = |id: &NodeId| {
+        let is_outside = connections.route(id) == Some(Route::Internet) || view.is_publicly_reachable(id);
+        is_outside && connections.is_direct(id) && !links.is_overdue(id)
+    };
+    let mut relays: Vec<NodeId> = connections.peers().filter(can_relay).collect();
+    relays.sort_by_cached_key(|id| {
+        (
+            !assigned.contains(id),
+            !view.is_publicly_reachable(id),
+            links.round_trip(id).unwrap_or(Duration::MAX),
+        )
+    });
+    let others = relays.split_off(RELAYS.min(relays.len()));
+    relays.extend(cx.sample(others, 1));
+    relays
+}
+
+/// Connects to the relays that are assigned to `member`, and returns them.
+///
+/// In a partial mesh two members may have no peer in common. So a member behind a NAT stays connected to the publicly
+/// reachable members whose ids follow its own.
+pub(crate) fn connect_assigned_relays(cx: &mut Context, view: &View, member: NodeId) -> Vec<NodeId> {
+    if !view.has_partial_mesh() || cx.connections().are_all_local() || view.is_publicly_reachable(&member) {
+        return Vec::new();
+    }
+    let mut relays: Vec<NodeId> = view.online_peers().filter(|id| view.is_publicly_reachable(id)).collect();
+    relays.sort_by_key(|id| *id < member);
+    relays.truncate(RELAYS);
+    relays.iter().for_each(|relay| cx.effect(Effect::KeepConnected(*relay)));
+    relays
+}
+
+/// Whether a member has gained a public address, at which dials that have failed may succeed.
+pub(crate) fn has_new_public_address(before: &[Address], after: &[Address]) -> bool {
+    after.iter().any(|address| address.is_public() && !before.contains(address))
 }

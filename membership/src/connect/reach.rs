@@ -1,448 +1,252 @@
-//! Reach calls: which members answer, and which can't reach each other.
+//! Reach queries: find out which members answer, and which can't reach each other.
 //!
-//! A *call* is flooded over all connections. A member that receives it for the first time forwards it, remembers the
-//! sender, checks which of its peers it hears, and returns a report along the path of the call. This is the echo
+//! A query is flooded over all connections. A member that receives it for the first time forwards it, remembers the
+//! sender, checks which of its peers it hears, and returns a report along the path of the query. This is the echo
 //! algorithm (Chang: *Echo Algorithms: Depth Parallel Operations on General Graphs*, IEEE Transactions on Software
 //! Engineering, 1982) with two changes. Reports are forwarded one by one instead of being aggregated, so a dead
-//! neighbour delays no report. And each report takes the first two paths on which the call arrived, in case one of them
+//! neighbour delays no report. And each report takes the first two paths on which the query arrived, in case one of them
 //! is cut in the other direction.
 //!
 //! A member reports which peers it *hears*, since that is all it knows for certain; combining the reports distinguishes
 //! a path that is cut one way from one cut both ways. Reports are information for people: no decision uses them. The
-//! pings of a call are ordinary ones, and a failed one may open an investigation as usual. Relays could alter a report,
-//! because it isn't signed.
+//! pings of a query are ordinary ones, and a failed one may open an investigation as usual. Forwarding members could
+//! alter a report, because it isn't signed.
 
+use crate::context::{Context, Effect};
 use crate::io::{Output, Reached, Reply};
-use crate::membership::Membership;
 use crate::message::{Answer, Call, Hindrance, Message, Purpose, Report, Unheard};
-use crate::timers::Task;
-use crate::view::version::State;
+use crate::timers::Timer;
+use crate::view::View;
 use chinwag_base::limits::{CALLS_MAX, CALLS_OF_ONE_MAX, CALLS_REMEMBERED_MAX, UNHEARD_MAX};
 use chinwag_base::{Lane, Moment, NodeId, RequestId};
-use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Interval at which silent peers are pinged again, since a datagram may be lost in either direction.
-const PING_EVERY: Duration = Duration::from_millis(150);
-/// How long a member listens before it reports the peers that it doesn't hear. At 20 % loss each way, all of these
-/// pings fail once in twenty thousand times.
-const LOOK_FOR: Duration = Duration::from_millis(1_500);
-/// How long the caller waits for reports: two listening times plus the travel time.
-const CALL_FOR: Duration = Duration::from_secs(4);
+const PING_INTERVAL: Duration = Duration::from_millis(150);
+/// Time after which a member reports the peers that it doesn't hear. At 20 % loss each way, all of these pings fail
+/// once in twenty thousand times.
+pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Time for which the origin waits for reports: two listening times plus the travel time.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Number of return paths of a report.
-const WAYS: usize = 2;
-/// How long a call is remembered, to recognise duplicates and route its reports.
-const REMEMBERED_FOR: Duration = Duration::from_secs(6);
+const RETURN_PATHS: usize = 2;
+/// Time for which another member's query is tracked, to recognise duplicates and route its reports.
+const QUERY_TTL: Duration = Duration::from_secs(6);
 
-/// Recent calls, including our own.
+/// Recent queries, including our own.
 #[derive(Debug, Default)]
-pub(crate) struct Calls(Vec<Heard>);
+pub(crate) struct ReachQueries(Vec<TrackedQuery>);
 
 #[derive(Debug)]
-struct Heard {
-    call: Call,
-    began: Moment,
-    /// When silent peers are pinged again.
-    ping_at: Moment,
-    /// The peers from which it arrived, first one first. Empty for our own call.
+struct TrackedQuery {
+    query: Call,
+    started: Moment,
+    next_ping: Moment,
+    /// The peers from which it arrived, in order. Empty for our own query.
     via: Vec<NodeId>,
-    /// Number of expected peers heard since the call.
+    /// Number of expected peers heard since the start.
     heard: u32,
     /// Expected peers not heard yet. Empty once reported.
     silent: BTreeSet<NodeId>,
     /// Our report, once sent.
     report: Option<Report>,
     /// Authors whose reports were forwarded.
-    relayed: BTreeSet<NodeId>,
-    ours: Option<Collected>,
+    forwarded: BTreeSet<NodeId>,
+    own: Option<OwnQuery>,
 }
 
-/// Answers to one of our own calls.
+/// The reports collected for a client.
 #[derive(Debug)]
-struct Collected {
+struct OwnQuery {
     request: RequestId,
     asked: BTreeSet<NodeId>,
     reports: BTreeMap<NodeId, (Report, Duration)>,
 }
 
-impl Calls {
+impl TrackedQuery {
+    fn next_deadline(&self) -> Moment {
+        let end = self.started + if self.own.is_some() { QUERY_TIMEOUT } else { QUERY_TTL };
+        if self.report.is_some() { end } else { self.next_ping.min(self.started + LISTEN_TIMEOUT) }
+    }
+
+    fn take_report(&mut self, cx: &Context, view: &View) -> Report {
+        let silent = std::mem::take(&mut self.silent).into_iter().filter(|id| should_hear(cx, view, id));
+        let why = |id: &NodeId| if cx.is_connected(id) { Hindrance::Silent } else { Hindrance::Unconnected };
+        let silent: Vec<Unheard> = silent.map(|id| Unheard { id, why: why(&id) }).collect();
+        let down = view.iter().filter(|(_, entry)| entry.is_down());
+        let down = down.map(|(id, _)| Unheard { id: *id, why: Hindrance::Down });
+        let more = u32::try_from(silent.len().saturating_sub(UNHEARD_MAX)).unwrap_or(u32::MAX);
+        let unheard = silent.into_iter().chain(down).take(UNHEARD_MAX).collect();
+        Report { by: cx.me(), heard: self.heard, unheard, more }
+    }
+}
+
+impl ReachQueries {
+    /// Starts a query for a client. Answered by [`Reply::Reached`].
+    pub(crate) fn start(&mut self, cx: &mut Context, view: &View, request: RequestId) {
+        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= CALLS_OF_ONE_MAX {
+            return cx.output(Output::Reply { request, reply: Reply::Reached(None) });
+        }
+        let query = Call { caller: cx.me(), number: cx.nonce() };
+        let own = OwnQuery { request, asked: view.online_peers().collect(), reports: BTreeMap::new() };
+        self.track(cx, view, None, query, Some(own));
+    }
+
+    pub(crate) fn on_query(&mut self, cx: &mut Context, view: &View, from: NodeId, query: Call) {
+        if query.caller == cx.me() {
+            return;
+        }
+        if let Some(tracked) = self.find(query) {
+            if tracked.via.len() < RETURN_PATHS && !tracked.via.contains(&from) {
+                tracked.via.push(from);
+                if let Some(report) = tracked.report.clone() {
+                    send_report(cx, from, query, report);
+                }
+            }
+        } else if view.is_online(&query.caller) && !view.has_stopped() && self.has_capacity_for(query.caller)
+        {
+            self.track(cx, view, Some(from), query, None);
+        }
+    }
+
+    /// Collects a report on our own query, and forwards any other towards its origin.
+    pub(crate) fn on_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: Answer) {
+        let (query, author) = (Call { caller: reply.caller, number: reply.number }, reply.report.by);
+        if author == cx.me() || !view.contains(&author) {
+            return;
+        }
+        let Some(tracked) = self.find(query) else { return };
+        if let Some(own) = &mut tracked.own {
+            own.reports.entry(author).or_insert((reply.report, cx.now().since(tracked.started)));
+            self.finish_queries(cx, view);
+        } else if tracked.forwarded.insert(author) {
+            for to in tracked.via.iter().filter(|to| **to != from && **to != author) {
+                send_report(cx, *to, query, reply.report.clone());
+            }
+        }
+    }
+
+    /// Notes a frame from this peer for all open queries.
+    pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        let mut is_complete = false;
+        for tracked in self.0.iter_mut().filter(|tracked| tracked.report.is_none()) {
+            tracked.heard += u32::from(tracked.silent.remove(&peer));
+            is_complete |= tracked.silent.is_empty();
+        }
+        if is_complete {
+            self.send_due_reports(cx, view);
+        }
+    }
+
+    /// Pings the silent peers again, and runs the deadlines of all queries.
+    pub(crate) fn on_timer(&mut self, cx: &mut Context, view: &View) {
+        let mut silent = BTreeSet::new();
+        for tracked in self.0.iter_mut().filter(|t| t.report.is_none() && t.next_ping <= cx.now()) {
+            tracked.next_ping = cx.now() + PING_INTERVAL;
+            tracked.silent.retain(|id| should_hear(cx, view, id));
+            silent.extend(tracked.silent.iter().copied());
+        }
+        silent.into_iter().for_each(|peer| cx.effect(Effect::Ping(peer)));
+        self.send_due_reports(cx, view);
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    fn find(&mut self, caller: NodeId, number: u64) -> Option<&mut Heard> {
-        self.0.iter_mut().find(|heard| (heard.call.caller, heard.call.number) == (caller, number))
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
     }
 
-    /// Whether another member's call may be processed. Finished calls have a separate limit.
-    fn has_room_for(&self, caller: NodeId) -> bool {
-        let open = self.0.iter().filter(|heard| heard.ours.is_none() && heard.report.is_none());
-        let of_caller = open.clone().filter(|heard| heard.call.caller == caller).count();
-        open.count() < CALLS_MAX && of_caller < CALLS_OF_ONE_MAX && self.0.len() < CALLS_REMEMBERED_MAX
-    }
-
-    fn ours(&self) -> usize {
-        self.0.iter().filter(|heard| heard.ours.is_some()).count()
-    }
-
-    /// The earliest deadline of any call.
-    fn next(&self) -> Option<Moment> {
-        self.0.iter().map(Heard::next).min()
-    }
-}
-
-impl Heard {
-    fn next(&self) -> Moment {
-        let end = self.began + if self.ours.is_some() { CALL_FOR } else { REMEMBERED_FOR };
-        if self.report.is_some() { end } else { self.ping_at.min(self.began + LOOK_FOR) }
-    }
-}
-
-/// The caller's part.
-impl Membership {
-    /// Starts a call for a client. Answered by [`Reply::Reached`].
-    pub(crate) fn on_reach(&mut self, now: Moment, request: RequestId) {
-        if self.calls.ours() >= CALLS_OF_ONE_MAX {
-            return self.emit(Output::Reply { request, reply: Reply::Reached(None) });
+    /// Floods a new query, and probes all peers that this node should hear.
+    fn track(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        via: Option<NodeId>,
+        query: Call,
+        own: Option<OwnQuery>,
+    ) {
+        for to in cx.peers().into_iter().filter(|to| Some(*to) != via && *to != query.caller) {
+            cx.send(to, Lane::Bulk, Message::Call(query));
         }
-        let asked: BTreeSet<NodeId> = self.alive_peers().collect();
-        let call = Call { caller: self.me.id(), number: self.rng.random() };
-        let ours = Collected { request, asked, reports: BTreeMap::new() };
-        self.hear_call(now, None, call, Some(ours));
-    }
-
-    pub(crate) fn on_answer(&mut self, now: Moment, from: NodeId, answer: Answer) {
-        // Ignore reports in our own name and of unknown members.
-        if answer.report.by == self.me.id() || self.view.get(&answer.report.by).is_none() {
-            return;
-        }
-        let Some(heard) = self.calls.find(answer.caller, answer.number) else { return };
-        match &mut heard.ours {
-            Some(ours) => {
-                let after = now.since(heard.began);
-                ours.reports.entry(answer.report.by).or_insert((answer.report, after));
-                self.close_calls(now);
-            }
-            None if heard.relayed.insert(answer.report.by) => {
-                for to in heard.via.clone().into_iter().filter(|to| *to != from && *to != answer.report.by) {
-                    self.send(to, Lane::Bulk, Message::Answer(answer.clone()));
-                }
-            }
-            None => {}
-        }
-    }
-
-    /// Completes our own calls that are fully answered or timed out, and drops expired calls of others.
-    fn close_calls(&mut self, now: Moment) {
-        let Membership { calls, view, outputs, .. } = self;
-        calls.0.retain_mut(|heard| {
-            let is_late = |after| heard.began + after <= now;
-            let Some(ours) = &mut heard.ours else { return !is_late(REMEMBERED_FOR) };
-            let is_answered = |id: &NodeId| ours.reports.contains_key(id) || !view.is_present(id);
-            let is_whole = heard.report.is_some() && ours.asked.iter().all(is_answered);
-            if !is_whole && !is_late(CALL_FOR) {
-                return true;
-            }
-            let reached = Reached {
-                asked: std::mem::take(&mut ours.asked),
-                reports: std::mem::take(&mut ours.reports).into_values().collect(),
-                after: now.since(heard.began),
-            };
-            outputs.push_back(Output::Reply { request: ours.request, reply: Reply::Reached(Some(reached)) });
-            false
-        });
-        self.schedule_calls();
-    }
-}
-
-/// The part of every member that receives a call, including the caller.
-impl Membership {
-    pub(crate) fn on_call(&mut self, now: Moment, from: NodeId, call: Call) {
-        if call.caller == self.me.id() {
-            return;
-        }
-        if let Some(heard) = self.calls.find(call.caller, call.number) {
-            if heard.via.len() < WAYS && !heard.via.contains(&from) {
-                heard.via.push(from);
-                if let Some(report) = heard.report.clone() {
-                    self.answer(from, call, report);
-                }
-            }
-            return;
-        }
-        let is_a_members = self.view.is_present(&call.caller);
-        let is_leaving = self.me.has_stopped();
-        if !is_a_members || is_leaving || !self.calls.has_room_for(call.caller) {
-            return;
-        }
-        self.hear_call(now, Some(from), call, None);
-    }
-
-    fn hear_call(&mut self, now: Moment, via: Option<NodeId>, call: Call, ours: Option<Collected>) {
-        for to in self.connected().filter(|to| Some(*to) != via && *to != call.caller).collect::<Vec<_>>() {
-            self.send(to, Lane::Bulk, Message::Call(call));
-        }
-        let mut silent: BTreeSet<NodeId> = self.alive_peers().filter(|id| self.should_hear(id)).collect();
+        let mut silent: BTreeSet<NodeId> =
+            view.online_peers().filter(|id| should_hear(cx, view, id)).collect();
         // The sender has just been heard.
         let heard = u32::from(via.is_some_and(|via| silent.remove(&via)));
-        let heard = Heard {
-            call,
-            began: now,
-            ping_at: now + PING_EVERY,
+        // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
+        silent.iter().for_each(|peer| cx.effect(Effect::Probe(*peer, Purpose::Check)));
+        self.0.push(TrackedQuery {
+            query,
+            started: cx.now(),
+            next_ping: cx.now() + PING_INTERVAL,
             via: Vec::from_iter(via),
             heard,
-            silent: silent.clone(),
+            silent,
             report: None,
-            relayed: BTreeSet::new(),
-            ours,
-        };
-        self.calls.0.push(heard);
-        for peer in silent {
-            // Dialled only once: each failure postpones the next planned dial.
-            self.probe(now, peer, Purpose::Check);
-        }
-        self.report_calls(now);
-    }
-
-    /// Notes a frame from this peer for all open calls.
-    pub(crate) fn hear_for_calls(&mut self, now: Moment, peer: NodeId) {
-        let mut is_complete = false;
-        for heard in self.calls.0.iter_mut().filter(|heard| heard.report.is_none()) {
-            heard.heard += u32::from(heard.silent.remove(&peer));
-            is_complete |= heard.silent.is_empty();
-        }
-        if is_complete {
-            self.report_calls(now);
-        }
-    }
-
-    /// Sends the reports of calls whose peers are all heard or whose listening time is over.
-    fn report_calls(&mut self, now: Moment) {
-        let (mut due, open): (Vec<Heard>, Vec<Heard>) =
-            std::mem::take(&mut self.calls.0).into_iter().partition(|heard| {
-                heard.report.is_none() && (heard.silent.is_empty() || heard.began + LOOK_FOR <= now)
-            });
-        for heard in &mut due {
-            let report = self.take_report(heard);
-            if let Some(ours) = &mut heard.ours {
-                ours.reports.insert(self.me.id(), (report.clone(), now.since(heard.began)));
-            }
-            for via in &heard.via {
-                self.answer(*via, heard.call, report.clone());
-            }
-            heard.report = Some(report);
-        }
-        self.calls.0 = open;
-        self.calls.0.append(&mut due);
-        self.close_calls(now);
-    }
-
-    fn answer(&mut self, to: NodeId, call: Call, report: Report) {
-        let Call { caller, number } = call;
-        self.send(to, Lane::Bulk, Message::Answer(Answer { caller, number, report }));
-    }
-
-    /// Whether a frame from this member is expected: not if it is stopped or down, or if its unused connection was closed.
-    fn should_hear(&self, id: &NodeId) -> bool {
-        self.view.is_present(id) && (self.is_connected(id) || self.is_dialled(id))
-    }
-
-    fn take_report(&self, heard: &mut Heard) -> Report {
-        let silent = std::mem::take(&mut heard.silent).into_iter().filter(|id| self.should_hear(id));
-        let silent = silent.map(|id| {
-            let why = if self.is_connected(&id) { Hindrance::Silent } else { Hindrance::Unconnected };
-            Unheard { id, why }
+            forwarded: BTreeSet::new(),
+            own,
         });
-        let is_down = |entry: &crate::view::Entry| entry.version.state == State::Down || entry.is_lost();
-        let down = self.view.iter().filter(|(_, entry)| is_down(entry));
-        let down = down.map(|(id, _)| Unheard { id: *id, why: Hindrance::Down });
-        let silent: Vec<Unheard> = silent.collect();
-        let more = u32::try_from(silent.len().saturating_sub(UNHEARD_MAX)).unwrap_or(u32::MAX);
-        let unheard = silent.into_iter().chain(down).take(UNHEARD_MAX).collect();
-        Report { by: self.me.id(), heard: heard.heard, unheard, more }
+        self.send_due_reports(cx, view);
     }
 
-    /// Runs the deadlines of all calls.
-    pub(crate) fn run_calls(&mut self, now: Moment) {
-        let mut again = BTreeSet::new();
-        let mut calls = std::mem::take(&mut self.calls);
-        for heard in calls.0.iter_mut().filter(|heard| heard.report.is_none() && heard.ping_at <= now) {
-            heard.ping_at = now + PING_EVERY;
-            heard.silent.retain(|id| self.should_hear(id));
-            again.extend(heard.silent.iter().copied());
+    /// Sends the reports of queries whose peers are all heard or whose listening time is over.
+    fn send_due_reports(&mut self, cx: &mut Context, view: &View) {
+        let is_due = |t: &TrackedQuery| {
+            t.report.is_none() && (t.silent.is_empty() || t.started + LISTEN_TIMEOUT <= cx.now())
+        };
+        let (due, open): (Vec<_>, Vec<_>) = std::mem::take(&mut self.0).into_iter().partition(is_due);
+        self.0 = open;
+        for mut tracked in due {
+            let report = tracked.take_report(cx, view);
+            if let Some(own) = &mut tracked.own {
+                own.reports.insert(cx.me(), (report.clone(), cx.now().since(tracked.started)));
+            }
+            tracked.via.iter().for_each(|via| send_report(cx, *via, tracked.query, report.clone()));
+            tracked.report = Some(report);
+            self.0.push(tracked);
         }
-        self.calls = calls;
-        for peer in again {
-            self.ping(now, peer, Purpose::Check, None);
-        }
-        self.report_calls(now);
+        self.finish_queries(cx, view);
     }
 
-    fn schedule_calls(&mut self) {
-        match self.calls.next() {
-            Some(at) => self.agenda.set(Task::Calls, at),
-            None => self.agenda.remove(&Task::Calls),
-        }
+    /// Answers the clients whose queries are complete or timed out, and drops the expired queries of other members.
+    fn finish_queries(&mut self, cx: &mut Context, view: &View) {
+        self.0.retain_mut(|tracked| {
+            let after = cx.now().since(tracked.started);
+            let Some(own) = &mut tracked.own else { return after < QUERY_TTL };
+            let is_answered = |id: &NodeId| own.reports.contains_key(id) || !view.is_online(id);
+            let is_complete = tracked.report.is_some() && own.asked.iter().all(is_answered);
+            if !is_complete && after < QUERY_TIMEOUT {
+                return true;
+            }
+            let asked = std::mem::take(&mut own.asked);
+            let reports = std::mem::take(&mut own.reports).into_values().collect();
+            let reply = Reply::Reached(Some(Reached { asked, reports, after }));
+            cx.output(Output::Reply { request: own.request, reply });
+            false
+        });
+        cx.update_timer(Timer::Reach, self.0.iter().map(TrackedQuery::next_deadline).min());
+    }
+
+    fn find(&mut self, query: Call) -> Option<&mut TrackedQuery> {
+        self.0.iter_mut().find(|tracked| tracked.query == query)
+    }
+
+    /// Whether another member's query may be processed. Finished queries have a separate limit.
+    fn has_capacity_for(&self, origin: NodeId) -> bool {
+        let open = self.0.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
+        let of_origin = open.clone().filter(|tracked| tracked.query.caller == origin).count();
+        open.count() < CALLS_MAX && of_origin < CALLS_OF_ONE_MAX && self.0.len() < CALLS_REMEMBERED_MAX
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Profile;
-    use crate::tests::network::{Network, World, s};
+/// Whether a frame from this member is expected: not if it is offline, or if its unused connection was closed.
+fn should_hear(cx: &Context, view: &View, id: &NodeId) -> bool {
+    view.is_online(id) && (cx.is_connected(id) || view.should_dial(id))
+}
 
-    /// The result of a call by `n`.
-    fn reach(network: &mut Network, n: usize) -> Reached {
-        network.handle(n, crate::Input::Reach { request: RequestId(7) });
-        network.run(s(5));
-        let at = network.reached.iter().position(|(of, request, _)| (*of, request.0) == (n, 7));
-        let (_, _, reached) = network.reached.remove(at.expect("a call is answered"));
-        reached.expect("there is room for one")
-    }
-
-    /// The reported hindrances as (reporter, member, cause), by node number.
-    fn hindrances(network: &Network, reached: &Reached) -> Vec<(usize, usize, Hindrance)> {
-        let number = |id: &NodeId| (0..network.nodes.len()).find(|n| network.id(*n) == *id).unwrap();
-        let of = |report: &Report| {
-            let by = number(&report.by);
-            report.unheard.iter().map(|u| (by, number(&u.id), u.why)).collect::<Vec<_>>()
-        };
-        let mut all: Vec<_> = reached.reports.iter().flat_map(|(report, _)| of(report)).collect();
-        all.sort_unstable();
-        all
-    }
-
-    #[test]
-    fn all_members_answer_within_a_few_round_trips() {
-        for n in [1, 2, 5, 40] {
-            let mut network = Network::grown(Profile::Lan, 1, n, s(20));
-            let reached = reach(&mut network, n / 2);
-            assert_eq!((reached.asked.len(), reached.reports.len()), (n - 1, n));
-            assert_eq!(hindrances(&network, &reached), []);
-            assert!(reached.reports.iter().all(|(report, _)| report.heard as usize == n - 1), "{reached:?}");
-            assert!(reached.after < crate::tests::network::ms(400), "{:?}", reached.after);
-        }
-    }
-
-    #[test]
-    fn in_a_large_overlay_a_call_is_passed_on() {
-        let mut network = Network::new(Profile::Lan, 1);
-        network.config.mesh_max = 16;
-        let mut network = network.grow(60, s(60));
-        let connected = network.membership(3).connected().count();
-        assert!(connected < 40, "{connected}");
-        let before = network.frames;
-        let reached = reach(&mut network, 3);
-        assert_eq!((reached.asked.len(), reached.reports.len()), (59, 60));
-        assert_eq!(hindrances(&network, &reached), []);
-        assert!(reached.after < s(1), "{:?}", reached.after);
-        // Upper bound: a call and a ping with its ack on each connection, from both ends, the reports, and five seconds
-        // of other traffic.
-        let frames = network.frames - before;
-        assert!(frames < 60 * 40 * 6, "{frames}");
-    }
-
-    #[test]
-    fn a_cut_between_two_members_is_reported() {
-        let mut network = Network::grown(Profile::Lan, 1, 6, s(20));
-        network.cut.insert((2, 4));
-        let reached = reach(&mut network, 0);
-        assert_eq!(reached.reports.len(), 6, "the call reaches both, and their reports come");
-        assert_eq!(hindrances(&network, &reached), [(4, 2, Hindrance::Silent)], "the other way all is well");
-        assert!(reached.after >= LOOK_FOR, "{:?}", reached.after);
-    }
-
-    #[test]
-    fn an_unanswered_call_names_the_silent_member_and_ends() {
-        let mut network = Network::grown(Profile::Lan, 1, 6, s(20));
-        network.pause(5);
-        let reached = reach(&mut network, 0);
-        let silent = network.id(5);
-        assert!(reached.asked.contains(&silent) && reached.reports.iter().all(|(r, _)| r.by != silent));
-        assert_eq!(reached.reports.len(), 5);
-        let expected: Vec<_> = (0..5).map(|n| (n, 5, Hindrance::Silent)).collect();
-        assert_eq!(hindrances(&network, &reached), expected);
-        assert!(reached.after < CALL_FOR + crate::tests::network::ms(10), "{:?}", reached.after);
-        // A verdict reached while members listen must not be reported twice.
-        network.run(s(2));
-        let reached = reach(&mut network, 1);
-        assert!(reached.reports.iter().all(|(r, _)| r.unheard.len() == 1), "{reached:?}");
-        // Once it is down it is no longer asked, and all members report it as down.
-        network.run(s(60));
-        let reached = reach(&mut network, 0);
-        assert_eq!((reached.asked.len(), reached.reports.len()), (4, 5));
-        let expected: Vec<_> = (0..5).map(|n| (n, 5, Hindrance::Down)).collect();
-        assert_eq!(hindrances(&network, &reached), expected);
-        assert!(reached.after < s(1), "{:?}", reached.after);
-    }
-
-    #[test]
-    fn a_cut_is_found_also_from_its_ends() {
-        for (from, to) in [(0, 4), (4, 0)] {
-            let mut network = Network::grown(Profile::Lan, 1, 6, s(20));
-            network.cut.insert((from, to));
-            let reached = reach(&mut network, 0);
-            assert_eq!(reached.reports.len(), 6, "{from} to {to}: others pass the call and the report on");
-            assert_eq!(hindrances(&network, &reached), [(to, from, Hindrance::Silent)]);
-        }
-    }
-
-    #[test]
-    fn calls_can_be_repeated() {
-        let mut network = Network::grown(Profile::Lan, 1, 5, s(20));
-        for request in (0..40).map(RequestId) {
-            network.handle(0, crate::Input::Reach { request });
-            network.run(crate::tests::network::ms(200));
-            let (_, of, reached) = network.reached.pop().expect("an answer within some round trips");
-            assert_eq!((of, reached.map(|reached| reached.reports.len())), (request, Some(5)));
-        }
-    }
-
-    #[test]
-    fn lost_datagrams_are_no_hindrance() {
-        let mut network = Network::grown(Profile::Lan, 5, 12, s(20));
-        network.loss = 0.1;
-        network.run(s(10));
-        let mut hindered = 0;
-        for n in 0..6 {
-            let reached = reach(&mut network, n);
-            assert_eq!(reached.reports.len(), 12);
-            hindered += hindrances(&network, &reached).len();
-        }
-        assert!(hindered <= 1, "{hindered} of {} pairs", 6 * 12 * 11);
-    }
-
-    #[test]
-    fn calls_are_bounded_and_forgotten() {
-        let mut network = Network::grown(Profile::Lan, 1, 3, s(20));
-        network.vanish(2);
-        for request in (0..=CALLS_OF_ONE_MAX as u64).map(RequestId) {
-            network.handle(0, crate::Input::Reach { request });
-        }
-        let refused: Vec<_> = network.reached.iter().map(|(_, request, r)| (*request, r.is_none())).collect();
-        assert_eq!(refused, [(RequestId(CALLS_OF_ONE_MAX as u64), true)], "there is no room for one more");
-        network.run(s(1));
-        let heard = |network: &Network, n: usize| network.membership(n).calls.0.len();
-        assert_eq!((heard(&network, 0), heard(&network, 1)), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX));
-        // Reports of unknown members, and more calls than the limit.
-        let by = network.id(1);
-        let report = Report { by, heard: 0, unheard: Vec::new(), more: 0 };
-        let answer = Answer { caller: by, number: 1, report };
-        network.handle(0, crate::Input::Message { from: by, message: Message::Answer(answer) });
-        let callers = [chinwag_base::Keypair::from_secret([9; 32]).id(), network.id(2)];
-        for (number, caller) in (0..100).flat_map(|n| callers.map(|caller| (n, caller))) {
-            let message = Message::Call(Call { caller, number });
-            network.handle(0, crate::Input::Message { from: by, message });
-        }
-        assert_eq!(
-            heard(&network, 0),
-            2 * CALLS_OF_ONE_MAX,
-            "two of ours, two of one member, none of a stranger"
-        );
-        network.run(s(10));
-        assert_eq!((heard(&network, 0), heard(&network, 1)), (0, 0));
-        assert!(network.membership(0).agenda.get(&Task::Calls).is_none());
-    }
+fn send_report(cx: &mut Context, to: NodeId, Call { caller, number }: Call, report: Report) {
+    cx.send(to, Lane::Bulk, Message::Answer(Answer { caller, number, report }));
 }

@@ -42,7 +42,7 @@ impl RoundTrip {
 
     /// Records an ack that arrived after the time-out. It is no sample (Karn's algorithm), but the time-out was too
     /// short.
-    pub(crate) fn late(&mut self) {
+    pub(crate) fn back_off(&mut self) {
         self.backoff = (self.backoff + 1).min(6);
     }
 
@@ -180,11 +180,11 @@ mod tests {
         rtt.sample(ms(60)); // rttvar 3/4*50 + 1/4*40 = 47.5, srtt 7/8*100 + 1/8*60 = 95
         assert_eq!(rtt.smoothed(), Some(ms(95)));
         assert_eq!(rtt.rto(ms(300)), ms(285));
-        rtt.late();
+        rtt.back_off();
         assert_eq!(rtt.rto(ms(300)), ms(570));
         (0..50).for_each(|_| rtt.sample(ms(100))); // rttvar next to nothing
         assert!(rtt.rto(ms(300)).abs_diff(ms(200)) < ms(2), "{:?}", rtt.rto(ms(300)));
-        (0..9).for_each(|_| rtt.late());
+        (0..9).for_each(|_| rtt.back_off());
         assert_eq!(rtt.rto(ms(300)), RTO_MAX);
         (0..99).for_each(|_| rtt.sample(ms(1)));
         assert_eq!(rtt.rto(ms(300)), RTO_MIN);

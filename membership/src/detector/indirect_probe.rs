@@ -1,123 +1,136 @@
-//! Verification: probing a subject for another member's investigation, over our own path.
+//! Indirect probes (SWIM's ping-req): pinging a subject over our own path, for another member's investigation.
 //!
-//! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the relay answers;
-//! otherwise one failed relay would convict all members behind it.
+//! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the relay
+//! answers; otherwise one failed relay would get all members behind it declared down.
 
-use super::{Context, Detector, Effects, Step};
+use crate::context::{Context, Effect};
+use crate::detector::links::Links;
 use crate::io::DialFailure;
 use crate::message::{Finding, Found, Message, Purpose, Verify};
-use crate::timers::{Agenda, Task};
+use crate::timers::Timer;
+use crate::view::View;
 use crate::view::version::State;
 use chinwag_base::limits::VERIFICATIONS_MAX;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Lane, Moment, NodeId};
+use std::collections::BTreeMap;
 
-/// Time-outs allowed for a dial, which takes several round trips (connection, encryption, admission).
+/// Timeouts allowed for a dial, which takes several round trips (connection, encryption, admission).
 const DIAL_RTOS: u32 = 5;
 
-/// A member that waits for our finding.
+/// A request that waits for the result of our probe.
 #[derive(Debug)]
-pub(super) struct Verification {
-    asker: NodeId,
+struct Request {
+    from: NodeId,
     nonce: u64,
-    asked: Moment,
+    received: Moment,
     deadline: Moment,
 }
 
-impl Detector {
-    pub(crate) fn on_verify(&mut self, cx: &Context, fx: &mut Effects, from: NodeId, verify: Verify) {
-        let Verify { subject, nonce } = verify;
-        let mut answer =
-            |found| fx.steps.push(Step::Send(from, Message::Finding(Finding { subject, nonce, found })));
-        if subject == cx.me.id() {
-            return answer(Found::Life);
+/// The open requests, by subject.
+#[derive(Debug, Default)]
+pub(super) struct IndirectProbes(BTreeMap<NodeId, Vec<Request>>);
+
+impl IndirectProbes {
+    pub(super) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        links: &Links,
+        from: NodeId,
+        request: Verify,
+    ) {
+        let Verify { subject, nonce } = request;
+        if subject == cx.me() {
+            return reply(cx, from, subject, nonce, Found::Life);
         }
-        let known = cx.view.get(&subject).is_some_and(|entry| entry.version.state != State::Stopped);
-        let waiting: usize = self.verifications.values().map(Vec::len).sum();
-        // After a stall of our own, a missing ack is inconclusive.
-        let is_dazed = self.is_dazed(cx.now, cx.config);
-        if !known || waiting >= VERIFICATIONS_MAX || is_dazed || subject == from {
+        let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
+        let is_full = self.0.values().map(Vec::len).sum::<usize>() >= VERIFICATIONS_MAX;
+        if !is_running || is_full || links.are_inconclusive(cx) || subject == from {
             return;
         }
-        if self.has_just_lost(cx, &subject) {
-            return answer(Found::Silent);
+        if has_just_timed_out(cx, view, links, &subject) {
+            return reply(cx, from, subject, nonce, Found::Silent);
         }
-        let rto = self.rto(cx.config, &subject);
-        let deadline = cx.now + if cx.mesh.is_connected(&subject) { rto } else { rto * DIAL_RTOS };
-        let waiting = self.verifications.entry(subject).or_default();
-        // No failed dial ends the verification of a relayed subject, so a repeated request must not postpone its deadline.
-        let earlier =
-            waiting.iter().find(|v| v.asker == from && cx.mesh.routes().relay_of(&subject).is_some());
-        let (asked, deadline) = earlier.map_or((cx.now, deadline), |v| (v.asked, v.deadline));
-        waiting.retain(|v| v.asker != from);
-        waiting.push(Verification { asker: from, nonce, asked, deadline });
-        fx.agenda.set_earlier(Task::Verified(subject), deadline);
-        fx.steps.push(Step::Probe(subject, Purpose::Check));
-        fx.steps.extend(cx.mesh.routes().relay_of(&subject).map(|relay| Step::Probe(relay, Purpose::Check)));
-    }
-
-    /// Whether our own probe failed just now and the connection was closed for it, so that a new probe would have to
-    /// dial. A death known only from a claim is no evidence.
-    fn has_just_lost(&self, cx: &Context, subject: &NodeId) -> bool {
-        let is_down = cx.view.get(subject).is_some_and(|entry| entry.version.state == State::Down);
-        let Some(link) = self.links.get(subject) else { return false };
-        let fresh = cx.config.profile.period() * 2 + self.rto(cx.config, subject) * 2;
-        let missed = |at| cx.now.since(at) < fresh && link.heard.is_none_or(|heard| heard < at);
-        is_down && !cx.mesh.is_connected(subject) && link.missed.is_some_and(missed)
-    }
-
-    /// Handles the time-out of verifications.
-    pub(crate) fn end_verifications(&mut self, cx: &Context, fx: &mut Effects, subject: NodeId) {
-        let Some(waiting) = self.verifications.remove(&subject) else { return };
-        let (mut over, open): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|v| v.deadline <= cx.now);
-        if let Some(next) = open.iter().map(|v| v.deadline).min() {
-            self.verifications.insert(subject, open);
-            fx.agenda.set(Task::Verified(subject), next);
-        }
-        if let Some(relay) = cx.mesh.routes().relay_of(&subject) {
-            over.retain(|v| cx.mesh.is_direct(&relay) && self.has_acked_since(&relay, v.asked));
-        }
-        report(fx, subject, over, Found::Silent);
-    }
-
-    /// Whether a peer has answered the ping that was sent at that time. Any other frame may have been under way for longer.
-    fn has_acked_since(&self, peer: &NodeId, asked: Moment) -> bool {
-        self.links.get(peer).is_some_and(|link| {
-            link.heard > Some(asked) && link.unanswered.iter().all(|(_, sent)| *sent > asked)
-        })
-    }
-
-    /// Sends the finding to all members that asked for it.
-    pub(crate) fn answer_verifications(&mut self, fx: &mut Effects, subject: NodeId, found: Found) {
-        if let Some(waiting) = self.verifications.remove(&subject) {
-            fx.agenda.remove(&Task::Verified(subject));
-            report(fx, subject, waiting, found);
+        let rto = links.rto(cx, &subject);
+        let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_RTOS };
+        let relay = cx.connections().last_relay(&subject);
+        let requests = self.0.entry(subject).or_default();
+        // No failed dial ends the probe of a relayed subject, so a repeated request must not postpone its deadline.
+        let earlier = requests.iter().find(|request| request.from == from && relay.is_some());
+        let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
+        requests.retain(|request| request.from != from);
+        requests.push(Request { from, nonce, received, deadline });
+        cx.set_timer_earlier(Timer::IndirectProbeTimeout(subject), deadline);
+        for peer in [subject].into_iter().chain(relay) {
+            cx.effect(Effect::Probe(peer, Purpose::Check));
         }
     }
 
-    /// Answers by the result of a dial.
-    pub(super) fn answer_by_dial(&mut self, fx: &mut Effects, subject: NodeId, why: &DialFailure) {
+    /// Sends a NACK for each request whose deadline has passed.
+    pub(super) fn on_timeout(&mut self, cx: &mut Context, links: &Links, subject: NodeId) {
+        let Some(requests) = self.0.remove(&subject) else { return };
+        let (mut expired, open): (Vec<_>, Vec<_>) =
+            requests.into_iter().partition(|r| r.deadline <= cx.now());
+        if let Some(next) = open.iter().map(|request| request.deadline).min() {
+            self.0.insert(subject, open);
+            cx.set_timer(Timer::IndirectProbeTimeout(subject), next);
+        }
+        if let Some(relay) = cx.connections().last_relay(&subject) {
+            expired.retain(|r| cx.connections().is_direct(&relay) && links.has_acked(&relay, r.received));
+        }
+        expired
+            .into_iter()
+            .for_each(|request| reply(cx, request.from, subject, request.nonce, Found::Silent));
+    }
+
+    /// Replies with the result of a dial.
+    pub(super) fn on_dial_failed(&mut self, cx: &mut Context, subject: NodeId, why: &DialFailure) {
+        // Direct dials of a member that needs a relay fail while it is alive.
+        if cx.connections().last_relay(&subject).is_some() {
+            return;
+        }
         match why {
-            DialFailure::Refused => self.answer_verifications(fx, subject, Found::Refused),
-            DialFailure::TimedOut => self.answer_verifications(fx, subject, Found::Silent),
+            DialFailure::Refused => self.finish(cx, subject, Found::Refused),
+            DialFailure::TimedOut => self.finish(cx, subject, Found::Silent),
             // A peer that denies admission is alive.
-            DialFailure::Denied(_) => self.answer_verifications(fx, subject, Found::Life),
+            DialFailure::Denied(_) => self.finish(cx, subject, Found::Life),
             // Local limits and missing routes are no evidence about the peer.
             DialFailure::Other => {
-                self.verifications.remove(&subject);
-                fx.agenda.remove(&Task::Verified(subject));
+                self.0.remove(&subject);
+                cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
             }
         }
     }
 
-    /// Drops all verifications after a stall of our own, because their results would be inconclusive.
-    pub(super) fn drop_verifications(&mut self, agenda: &mut Agenda) {
-        for subject in std::mem::take(&mut self.verifications).into_keys() {
-            agenda.remove(&Task::Verified(subject));
+    /// Sends the result to all members that have asked for it.
+    pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, found: Found) {
+        if let Some(requests) = self.0.remove(&subject) {
+            cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
+            requests.into_iter().for_each(|request| reply(cx, request.from, subject, request.nonce, found));
         }
+    }
+
+    /// Drops all requests without a reply.
+    pub(super) fn clear(&mut self, cx: &mut Context) {
+        for subject in std::mem::take(&mut self.0).into_keys() {
+            cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
+        }
+    }
+
+    pub(super) fn contains(&self, subject: &NodeId) -> bool {
+        self.0.contains_key(subject)
     }
 }
 
-fn report(fx: &mut Effects, subject: NodeId, waiting: Vec<Verification>, found: Found) {
-    let finding = |v: Verification| Message::Finding(Finding { subject, nonce: v.nonce, found });
-    fx.steps.extend(waiting.into_iter().map(|v| Step::Send(v.asker, finding(v))));
+/// Whether our own ping has just timed out and the connection was closed for it, so that a new probe would have to dial.
+/// A death known only from a claim is no evidence.
+fn has_just_timed_out(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> bool {
+    let recent = cx.period() * 2 + links.rto(cx, subject) * 2;
+    view.state(subject) == Some(State::Down)
+        && !cx.is_connected(subject)
+        && links.overdue_since(subject).is_some_and(|at| cx.now().since(at) < recent)
+}
+
+fn reply(cx: &mut Context, to: NodeId, subject: NodeId, nonce: u64, found: Found) {
+    cx.send(to, Lane::Probe, Message::Finding(Finding { subject, nonce, found }));
 }

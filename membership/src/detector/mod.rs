@@ -1,448 +1,497 @@
-//! The failure detector: what this node measures of its peers, and which of them it accuses.
+//! The failure detector: measures the paths to peers, and decides which members are suspect or down.
 //!
-//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a missed time-out is verified
-//! through other members before it counts. This file has the turns, the acks and the time-outs (RFC 6298); a missed
-//! one opens an `investigation`, claims of peers are examined in `checking`, and `verification` probes for the
-//! investigations of others. All four share the [`Detector`], whose fields no other file sees.
+//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified through
+//! other members before it counts. [`Detector`] chooses the subjects and pings them, and composes these parts:
 //!
-//! The detector sends no frame and changes no belief. A method reads a [`Context`] and adds [`Step`]s to its
-//! [`Effects`]; [`Membership::detect`](crate::Membership::detect) then carries them out in order.
+//! - `links`: round trips, loss and unanswered pings per peer;
+//! - `schedule`: the ping slots of the members that observe this node;
+//! - `investigation`: the rounds from a timeout to a verdict, and `claims`, the check of a peer's verdict;
+//! - `indirect_probe`: probes on behalf of other members;
+//! - `isolation`: whether this machine is offline.
+//!
+//! The detector only reads the view. It reports pings, dials and verdicts as [`Effect`]s.
 
 mod claims;
 pub(crate) mod estimate;
 mod indirect_probe;
 mod investigation;
 pub(crate) mod isolation;
+pub(crate) mod links;
 mod schedule;
 
-pub(crate) use claims::Held;
+pub(crate) use claims::{PendingClaim, can_check_claim};
 
-use crate::config::Config;
-use crate::connect::mesh::Mesh;
-use crate::detector::estimate::{Arrivals, LossRate, RoundTrip};
-use crate::detector::schedule::Spacing;
-use crate::evidence::{Cases, Evidence, Noted};
-use crate::io::DialFailure;
-use crate::message::{Message, Purpose};
-use crate::random;
-use crate::timers::{Agenda, Task};
-use crate::view::local::Myself;
+use crate::context::{Context, Effect};
+use crate::evidence::Evidence;
+use crate::io::{DialFailure, Lost, Output};
+use crate::message::{Claim, Finding, Found, Purpose, Verdict, Verify};
+use crate::timers::Timer;
+use crate::view::View;
+use crate::view::entry::Entry;
+use crate::view::member::{Liveness, Member};
 use crate::view::rings::RINGS;
 use crate::view::version::State;
-use crate::view::{Entry, View};
 use chinwag_base::{Moment, NodeId};
-use indirect_probe::Verification;
-use investigation::Investigation;
-use rand_chacha::ChaCha8Rng;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use indirect_probe::IndirectProbes;
+use investigation::{Investigation, Investigations};
+use isolation::{Isolation, IsolationMonitor};
+use links::Links;
+use schedule::ObserverSchedule;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Unanswered pings remembered per peer; the oldest is dropped first.
-const UNANSWERED_MAX: usize = 16;
-/// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
-const SEQUENCES: u64 = 128;
 /// Maximum number of periods by which a subject can postpone an observer's next ping.
-const TURNS_MAX: u32 = 32;
+const PING_DELAY_PERIODS_MAX: u32 = 32;
+/// Minimum delay of our own timers that counts as a stall.
+const LAG_MIN: Duration = Duration::from_millis(100);
+/// Periods without any answer to our pings after which we assume that our own network has failed.
+const OUTAGE_PERIODS: u32 = 3;
+/// Minimum number of other members for that assumption. A single member may really be silent. With two, the evidence is
+/// discarded in any case: if both are silent that only costs time, and otherwise one lost probe of the only indirect
+/// prober would confirm the false evidence.
+const OUTAGE_PEERS_MIN: usize = 2;
+/// Minimum number of other members before such a silence is advertised as our own stall.
+const OUTAGE_AS_STALL_PEERS_MIN: usize = 3;
 
-/// What the detector reads.
-#[derive(Clone, Copy)]
-pub(crate) struct Context<'a> {
-    pub(crate) now: Moment,
-    pub(crate) config: &'a Config,
-    pub(crate) me: &'a Myself,
-    pub(crate) view: &'a View,
-    pub(crate) mesh: &'a Mesh,
-}
-
-/// What the detector changes outside of itself.
-pub(crate) struct Effects<'a> {
-    pub(crate) rng: &'a mut ChaCha8Rng,
-    pub(crate) agenda: &'a mut Agenda,
-    pub(crate) steps: Vec<Step>,
-}
-
-/// What follows from the evidence.
 #[derive(Debug)]
-pub(crate) enum Step {
-    /// Ping this member, or dial it if it isn't connected.
-    Probe(NodeId, Purpose),
-    /// Dial this member.
-    Dial(NodeId),
-    /// Send a frame on the probe lane.
-    Send(NodeId, Message),
-    /// Verdict: a verifier has reached the member.
-    Alive(NodeId),
-    /// Verdict: the member is suspect or down, by our own evidence or by a claim that it confirms.
-    Accuse { id: NodeId, state: State, by: NodeId, phi: f64 },
-    /// Verdict: the member was silent for so long that it is down, though too few verifiers exist.
-    GiveUp { id: NodeId, silent: Duration, phi: f64 },
-}
-
-/// Measurements of the path to one peer.
-#[derive(Debug, Default)]
-struct Link {
-    heard: Option<Moment>,
-    /// When a verifier last confirmed that this peer is alive.
-    vouched: Option<Moment>,
-    rtt: RoundTrip,
-    arrivals: Arrivals,
-    /// Sequence number of the last ping.
-    sequence: u64,
-    /// Pings without an ack: sequence and time, oldest first.
-    unanswered: VecDeque<(u64, Moment)>,
-    /// When a ping of ours last missed its time-out.
-    missed: Option<Moment>,
-    /// When we last sent this peer our belief about it, outside its turn.
-    told: Option<Moment>,
-    /// Whether its host refused the last dial: its process has ended.
-    refused: bool,
-}
-
-/// See the module's documentation.
-#[derive(Debug, Default)]
 pub(crate) struct Detector {
-    links: BTreeMap<NodeId, Link>,
     /// Members that this node pings in turn.
     subjects: BTreeSet<NodeId>,
-    /// Slots of the members that ping this node in turn.
-    spacing: Spacing,
-    loss: LossRate,
-    /// End of the last stall of this process.
-    stalled_until: Option<Moment>,
-    /// Time of the first unanswered ping since the last frame from any peer.
-    unheard_since: Option<Moment>,
-    investigations: BTreeMap<NodeId, Investigation>,
-    held: BTreeMap<NodeId, Held>,
-    verifications: BTreeMap<NodeId, Vec<Verification>>,
-    cases: Cases,
+    links: Links,
+    schedule: ObserverSchedule,
+    investigations: Investigations,
+    indirect_probes: IndirectProbes,
+    isolation: IsolationMonitor,
 }
 
-/// Turns, acks and time-outs.
+/// Pings and acks.
 impl Detector {
+    pub(crate) fn new(now: Moment) -> Self {
+        Detector {
+            subjects: BTreeSet::new(),
+            links: Links::default(),
+            schedule: ObserverSchedule::default(),
+            investigations: Investigations::default(),
+            indirect_probes: IndirectProbes::default(),
+            isolation: IsolationMonitor::new(now),
+        }
+    }
+
     /// Recomputes the subjects from the rings.
-    pub(crate) fn choose_subjects(&mut self, cx: &Context, fx: &mut Effects) {
-        let subjects = cx.view.rings().subjects();
-        for gone in self.subjects.difference(&subjects).copied().collect::<Vec<_>>() {
-            fx.agenda.remove(&Task::Ping(gone));
-            let idle = self.investigations.get(&gone).is_some_and(|i| !i.has_evidence());
-            if idle && !self.held.contains_key(&gone) {
-                self.close_investigation(fx.agenda, &gone);
-            }
+    pub(crate) fn choose_subjects(&mut self, cx: &mut Context, view: &View) {
+        let subjects = view.rings().subjects();
+        for former in self.subjects.difference(&subjects) {
+            cx.cancel_timer(Timer::Ping(*former));
+            self.investigations.close_if_unfounded(cx, former);
         }
-        let new: Vec<NodeId> = subjects.difference(&self.subjects).copied().collect();
-        if !new.is_empty() {
+        for new in subjects.difference(&self.subjects) {
             // Ring neighbours change in both directions, so our observers have changed too.
-            self.spacing.begin_anew(cx.now);
-        }
-        for new in new {
+            self.schedule.reset(cx.now());
             // An old unanswered ping, sent for another reason, doesn't show since when this subject is silent.
-            let rto = self.rto(cx.config, &new);
-            if !self.investigations.contains_key(&new)
-                && let Some(link) = self.links.get_mut(&new)
-            {
-                link.unanswered.retain(|(_, sent)| cx.now.since(*sent) <= rto);
+            if !self.investigations.contains(new) {
+                self.links.forget_overdue_pings(cx, new);
             }
             // Random delay, so that a whole view that arrives at once doesn't cause a burst of pings.
-            let delay = random::between(fx.rng, Duration::ZERO, cx.config.profile.period() / 4);
-            fx.agenda.set(Task::Ping(new), cx.now + delay);
+            let at = cx.random_deadline(Duration::ZERO, cx.period() / 4);
+            cx.set_timer(Timer::Ping(*new), at);
         }
         self.subjects = subjects;
     }
 
-    /// Pings a subject in turn.
-    pub(crate) fn take_turn(&mut self, cx: &Context, fx: &mut Effects, subject: NodeId) {
-        if !self.subjects.contains(&subject) || cx.me.has_stopped() {
+    /// Sends a subject its regular ping.
+    pub(crate) fn on_ping_due(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
+        if !self.subjects.contains(&subject) || view.has_stopped() {
             return;
         }
         // Fallback if no ack sets a better time: each observer's share of the period.
-        let observers = cx.view.present_count().saturating_sub(1).clamp(1, RINGS) as u32;
-        fx.agenda.set(Task::Ping(subject), cx.now + cx.config.profile.period() * observers);
-        if !self.investigations.contains_key(&subject) {
-            fx.steps.push(Step::Probe(subject, Purpose::Observe));
+        let observers = view.online_count().saturating_sub(1).clamp(1, RINGS) as u32;
+        cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
+        if !self.investigations.contains(&subject) {
+            cx.effect(Effect::Probe(subject, Purpose::Observe));
         }
-    }
-
-    /// Sets our next turn at this subject as its ack says.
-    pub(crate) fn plan_turn(&self, cx: &Context, agenda: &mut Agenda, subject: NodeId, next_ms: u32) {
-        if self.subjects.contains(&subject) {
-            let period = cx.config.profile.period();
-            let next = Duration::from_millis(u64::from(next_ms)).clamp(period / 4, period * TURNS_MAX);
-            agenda.set(Task::Ping(subject), cx.now + next);
-        }
-    }
-
-    /// The slots of the members that ping this node in turn.
-    pub(crate) fn spacing(&mut self) -> &mut Spacing {
-        &mut self.spacing
     }
 
     /// Notes that a ping is being sent. Returns its sequence number.
-    pub(crate) fn on_ping_sent(&mut self, cx: &Context, agenda: &mut Agenda, to: NodeId) -> u64 {
-        agenda.set_earlier(Task::Missed(to), cx.now + self.rto(cx.config, &to));
-        self.unheard_since.get_or_insert(cx.now);
-        let link = self.links.entry(to).or_default();
-        link.sequence = (link.sequence + 1) % SEQUENCES;
-        if link.unanswered.len() == UNANSWERED_MAX {
-            link.unanswered.pop_front();
-        }
-        link.unanswered.push_back((link.sequence, cx.now));
-        link.sequence
+    pub(crate) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
+        self.links.on_ping_sent(cx, to)
     }
 
-    /// Takes a round-trip sample if the ack was in time, and counts older pings as lost.
-    pub(crate) fn on_ack(&mut self, cx: &Context, agenda: &mut Agenda, from: NodeId, sequence: u64) {
-        let rto = self.rto(cx.config, &from);
-        let Some(link) = self.links.get_mut(&from) else { return };
-        let Some(at) = link.unanswered.iter().position(|(s, _)| *s == sequence) else { return };
-        let (_, sent) = link.unanswered[at];
-        let rtt = cx.now.since(sent);
-        if rtt <= rto {
-            link.rtt.sample(rtt);
-        } else {
-            link.rtt.late();
-        }
-        // A lane keeps the order of frames, so older pings that are overdue were lost.
-        let lost = link.unanswered.drain(..=at).filter(|(_, sent)| cx.now.since(*sent) > rto * 2).count();
-        let lost = lost - usize::from(rtt > rto * 2);
-        match link.unanswered.front() {
-            Some(&(_, oldest)) => agenda.set(Task::Missed(from), (oldest + rto).max(cx.now)),
-            None => agenda.remove(&Task::Missed(from)),
-        }
-        (0..lost).for_each(|_| self.loss.sample(true));
-        self.loss.sample(false);
+    /// Whether to send a peer our belief about it now, outside the regular pings: at most once per timeout.
+    pub(crate) fn may_send_belief(&mut self, cx: &Context, to: NodeId) -> bool {
+        cx.is_connected(&to) && self.links.may_send_belief(cx, to)
     }
 
-    /// Handles a missed time-out. It can open an investigation, but is no verdict.
-    pub(crate) fn on_missed(&mut self, cx: &Context, fx: &mut Effects, peer: NodeId) {
-        let rto = self.rto(cx.config, &peer);
-        let Some(link) = self.links.get_mut(&peer) else { return };
-        // `None` sorts before any time. A ping that a verifier has vouched for isn't investigated again: one question
-        // per turn. Otherwise a link that is cut one way would be investigated constantly, until a verifier's own probe
-        // is late.
-        let alive = link.heard.max(link.vouched);
-        let Some(&(_, first)) = link.unanswered.iter().find(|(_, sent)| alive < Some(*sent)) else { return };
-        if cx.now < first + rto {
-            return fx.agenda.set(Task::Missed(peer), first + rto);
+    /// Assigns a slot to an observer that pings now. Returns the milliseconds until that slot.
+    pub(crate) fn next_ping_ms(&mut self, cx: &Context, observer: NodeId) -> u32 {
+        let next = self.schedule.next(cx.now(), observer, cx.period());
+        u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
+    }
+
+    /// Measures the path, and schedules the next ping of a subject as its ack asks.
+    pub(crate) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64, next_ms: Option<u32>) {
+        self.links.on_ack(cx, from, sequence);
+        if let Some(next_ms) = next_ms.filter(|_| self.subjects.contains(&from)) {
+            let next = Duration::from_millis(u64::from(next_ms));
+            let next = next.clamp(cx.period() / 4, cx.period() * PING_DELAY_PERIODS_MAX);
+            cx.set_timer(Timer::Ping(from), cx.now() + next);
         }
-        link.missed = Some(cx.now);
-        if self.subjects.contains(&peer) || self.investigations.contains_key(&peer) {
-            self.note(cx.now, peer, Evidence::Unanswered { rto });
+    }
+
+    /// Handles the timeout of a ping. It can open an investigation, but is no verdict.
+    pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        let Some(sent) = self.links.on_ping_timeout(cx, peer) else { return };
+        if self.subjects.contains(&peer) || self.investigations.contains(&peer) {
+            cx.log_evidence(peer, Evidence::Unanswered { rto: self.links.rto(cx, &peer) });
         }
-        self.count_own_failure(cx, fx, peer);
-        if self.subjects.contains(&peer) {
-            self.open(cx, fx, peer, Investigation::new(first, 1));
+        self.on_probe_failed(cx, view, peer, sent);
+    }
+
+    /// Counts our own failed probe in the peer's investigation, or opens one for a subject.
+    fn on_probe_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, sent: Moment) {
+        if self.investigations.contains(&peer) {
+            self.investigations.count_own_failure(cx, view, &self.links, peer);
+        } else if self.subjects.contains(&peer) {
+            self.investigations.open(cx, view, &self.links, peer, Investigation::new(sent, 1));
         }
     }
 
     /// Notes a frame from this peer.
-    pub(crate) fn on_frame(&mut self, now: Moment, peer: NodeId) {
-        self.unheard_since = None;
-        if self.investigations.contains_key(&peer) {
-            self.note(now, peer, Evidence::Answered);
+    pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        self.check_outage(cx, view);
+        if self.investigations.contains(&peer) {
+            cx.log_evidence(peer, Evidence::Answered);
         }
-        if let Some(link) = self.links.get_mut(&peer) {
-            link.heard = Some(now);
-            link.arrivals.sample(now);
-        }
+        self.links.on_frame(cx.now(), &peer);
     }
+}
 
-    /// Whether to send a peer our belief about it now, outside its turn: at most once per time-out.
-    pub(crate) fn may_tell(&mut self, cx: &Context, to: NodeId) -> bool {
-        let rto = self.rto(cx.config, &to);
-        let told = &mut self.links.entry(to).or_default().told;
-        let may = told.is_none_or(|told| cx.now.since(told) >= rto);
-        if may {
-            *told = Some(cx.now);
-        }
-        may
-    }
-
-    /// Notes a new connection.
+/// Connections.
+impl Detector {
     pub(crate) fn on_connected(&mut self, peer: NodeId) {
-        let link = self.links.entry(peer).or_default();
-        link.unanswered.clear();
-        (link.refused, link.told) = (false, None);
+        self.links.on_connected(peer);
     }
 
-    /// Forgets the unanswered pings to a peer that lost its connection.
-    pub(crate) fn on_disconnected(&mut self, agenda: &mut Agenda, peer: &NodeId) {
-        agenda.remove(&Task::Missed(*peer));
-        self.forget_pings(peer);
-    }
-
-    /// Examines a connection that broke. Returns whether this confirms a claim that the member is down.
-    pub(crate) fn on_broken(&mut self, cx: &Context, fx: &mut Effects, peer: NodeId) -> bool {
-        self.note(cx.now, peer, Evidence::Broken);
-        if let Some(Held { by, phi }) = self.held.remove(&peer) {
-            fx.steps.push(Step::Accuse { id: peer, state: State::Down, by, phi });
+    /// Examines the end of a connection. Returns whether it confirms a claim that the member is down.
+    pub(crate) fn on_disconnected(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        peer: NodeId,
+        reason: Lost,
+    ) -> bool {
+        cx.cancel_timer(Timer::PingTimeout(peer));
+        self.links.forget_pings(&peer);
+        if !view.contains(&peer) {
+            self.forget(cx, &peer);
+        }
+        if reason == Lost::Local || !view.is_online(&peer) {
+            return false;
+        }
+        cx.log_evidence(peer, Evidence::Broken);
+        if let Some(PendingClaim { by, phi }) = self.investigations.take_claim(&peer) {
+            cx.effect(Effect::Verdict { id: peer, state: State::Down, by, phi });
             return true;
         }
-        if self.investigations.contains_key(&peer) {
+        if self.investigations.contains(&peer) {
+            self.investigations.count_own_failure(cx, view, &self.links, peer);
             // A new dial can show whether the host refuses connections, which is stronger evidence.
-            self.count_own_failure(cx, fx, peer);
-            fx.steps.push(Step::Dial(peer));
+            cx.effect(Effect::Dial(peer));
         } else if self.subjects.contains(&peer) {
-            self.open(cx, fx, peer, Investigation::new(cx.now, 0));
+            self.investigations.open(cx, view, &self.links, peer, Investigation::new(cx.now(), 0));
         }
         false
     }
 
     /// Examines a failed dial.
-    pub(crate) fn on_dial_failed(&mut self, cx: &Context, fx: &mut Effects, peer: NodeId, why: DialFailure) {
-        if let Some(entry) = cx.view.get(&peer) {
-            self.links.entry(peer).or_default().refused = why == DialFailure::Refused;
-            // Also for a member that is down: whether its machine refuses or is silent tells why.
-            if entry.version.state != State::Stopped {
-                self.note(cx.now, peer, Evidence::NotReached(why.clone()));
+    pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
+        self.isolation.on_dial_failed(cx, view, &peer, why);
+        if let Some(state) = view.state(&peer) {
+            self.links.set_refused(peer, *why == DialFailure::Refused);
+            // Also for a member that is down: whether its machine refuses or is silent shows the cause.
+            if state != State::Stopped {
+                cx.log_evidence(peer, Evidence::NotReached(why.clone()));
             }
         }
-        // Direct dials of a member that needs a relay fail while it is alive.
-        if cx.mesh.routes().relay_of(&peer).is_none() {
-            self.answer_by_dial(fx, peer, &why);
+        self.indirect_probes.on_dial_failed(cx, peer, why);
+        // A peer that denies admission is alive.
+        if !matches!(why, DialFailure::Denied(_)) {
+            self.on_probe_failed(cx, view, peer, cx.now());
         }
-        if matches!(why, DialFailure::Denied(_)) {
-            return; // It is alive.
-        }
-        if self.investigations.contains_key(&peer) {
-            self.count_own_failure(cx, fx, peer);
-        } else if self.subjects.contains(&peer) {
-            self.open(cx, fx, peer, Investigation::new(cx.now, 1));
+    }
+}
+
+/// Investigations and indirect probes.
+impl Detector {
+    pub(crate) fn start_round(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
+        self.investigations.start_round(cx, view, &self.links, subject);
+    }
+
+    pub(crate) fn evaluate(&self, cx: &mut Context, view: &View, subject: NodeId) {
+        self.investigations.evaluate(cx, view, &self.links, subject);
+    }
+
+    pub(crate) fn dial_probers(&self, cx: &mut Context, subject: NodeId) {
+        self.investigations.dial_probers(cx, subject);
+    }
+
+    /// Sends the requests for indirect probes that have waited for a connection to this prober.
+    pub(crate) fn send_deferred_requests(&mut self, cx: &mut Context, prober: NodeId) {
+        self.investigations.send_deferred_requests(cx, prober);
+    }
+
+    pub(crate) fn on_ping_req(&mut self, cx: &mut Context, view: &View, from: NodeId, request: Verify) {
+        self.indirect_probes.on_request(cx, view, &self.links, from, request);
+    }
+
+    pub(crate) fn on_ping_req_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: Finding) {
+        if self.investigations.on_reply(cx, view, &self.links, from, reply) {
+            self.links.on_confirmed(cx, reply.subject);
+            cx.effect(Effect::Confirmed(reply.subject));
         }
     }
 
-    /// Discards all evidence, because of a stall of this process or a failure of its network.
-    pub(crate) fn void(&mut self, now: Moment, agenda: &mut Agenda, reason: &Evidence) {
-        self.stalled_until = Some(now);
-        self.unheard_since = None;
-        self.drop_verifications(agenda);
-        self.void_investigations(now, agenda, reason);
-        for (id, link) in &mut self.links {
-            link.unanswered.clear();
-            agenda.remove(&Task::Missed(*id));
+    pub(crate) fn on_indirect_probe_timeout(&mut self, cx: &mut Context, subject: NodeId) {
+        self.indirect_probes.on_timeout(cx, &self.links, subject);
+    }
+
+    /// Handles a peer's suspicion: a subject is investigated now, any other member is checked later.
+    pub(crate) fn on_suspected(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        if self.subjects.contains(&id) {
+            self.investigations.open(cx, view, &self.links, id, Investigation::new(cx.now(), 0));
+        } else if !self.investigations.contains(&id) {
+            claims::schedule_check(cx, view, id);
         }
     }
 
-    /// Drops all that is known of a member that has left the view; its path stays measured while it is connected.
-    pub(crate) fn forget(&mut self, id: &NodeId, is_connected: bool) {
-        self.cases.forget(id);
-        if !is_connected {
+    /// Starts the scheduled check, if the member is still suspect.
+    pub(crate) fn check_suspect(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        if view.state(&id) == Some(State::Suspect) && can_check_claim(cx, view, &id) {
+            self.investigations.open(cx, view, &self.links, id, Investigation::of_claim(cx.now()));
+        }
+    }
+
+    /// Keeps a claim that a connected member is down, until our own evidence decides.
+    pub(crate) fn on_down_claimed(&mut self, cx: &mut Context, view: &View, id: NodeId, claim: PendingClaim) {
+        if self.investigations.add_claim(id, claim) {
+            cx.log_evidence(id, Evidence::Told { by: claim.by, phi: claim.phi });
+            // A pending claim is still gossiped: a check at every hop would slow dissemination.
+            cx.effect(Effect::BeliefChanged(id));
+        }
+        self.evaluate(cx, view, id);
+    }
+
+    pub(crate) fn check_pending_claims(&mut self, cx: &mut Context, view: &View) {
+        self.investigations.open_for_claims(cx, view, &self.links);
+    }
+}
+
+/// Changes of the view.
+impl Detector {
+    /// Ends all probing of a member after a sign of life, and prompts an accused one to refute.
+    pub(crate) fn on_alive(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.investigations.close(cx, &id);
+        self.indirect_probes.finish(cx, id, Found::Life);
+        if matches!(view.state(&id), Some(State::Suspect | State::Down)) {
+            cx.effect(Effect::SendBelief(id, None));
+        }
+    }
+
+    /// Ends the investigation of a member that has signed a newer record.
+    pub(crate) fn on_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.investigations.close(cx, &id);
+        if view.is_online(&id) {
+            self.indirect_probes.finish(cx, id, Found::Life);
+        }
+    }
+
+    /// Stops probing a member that is down.
+    pub(crate) fn on_down(&mut self, cx: &mut Context, id: NodeId) {
+        self.investigations.close(cx, &id);
+        self.links.forget_pings(&id);
+        // A silent connection would stay half-open for minutes; one that still carries frames is kept.
+        let is_silent = self.links.last_heard(&id).is_none_or(|heard| cx.now().since(heard) > cx.period());
+        if is_silent && cx.is_connected(&id) {
+            cx.output(Output::Close { peer: id });
+        }
+    }
+
+    pub(crate) fn on_removed(&mut self, cx: &mut Context, id: NodeId) {
+        self.investigations.close(cx, &id);
+        self.forget(cx, &id);
+    }
+
+    /// Drops the evidence about a node that is no member. Its path stays measured while it is connected.
+    fn forget(&mut self, cx: &mut Context, id: &NodeId) {
+        cx.forget_evidence(id);
+        if !cx.is_connected(id) {
             self.links.remove(id);
         }
     }
 
-    pub(crate) fn forget_pings(&mut self, peer: &NodeId) {
-        if let Some(link) = self.links.get_mut(peer) {
-            link.unanswered.clear();
+    /// Ends all investigations and indirect probes, because this node shuts down.
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
+        self.investigations.close_all(cx);
+        self.indirect_probes.clear(cx);
+    }
+}
+
+/// Stalls of this process and outages of its network.
+impl Detector {
+    /// Detects a stall by a late timer.
+    pub(crate) fn check_timer_lag(&mut self, cx: &mut Context, view: &View) {
+        let lag = cx.next_deadline().map_or(Duration::ZERO, |due| cx.now().since(due));
+        if lag >= LAG_MIN && !self.links.were_reset_within(cx, lag) {
+            self.end_stall(cx, view, lag);
         }
     }
 
-    pub(crate) fn note(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
-        self.cases.note(now, id, evidence);
+    /// Handles a stall that the driver has measured.
+    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &View, lasted: Duration) {
+        if lasted < LAG_MIN {
+            return;
+        }
+        if self.links.were_reset_within(cx, Duration::from_secs(1)) {
+            // Late timers have reported the same stall a moment ago.
+            self.discard_evidence(cx, &Evidence::Voided);
+        } else {
+            self.end_stall(cx, view, lasted);
+        }
+    }
+
+    fn end_stall(&mut self, cx: &mut Context, view: &View, lasted: Duration) {
+        self.isolation.on_stalled(cx, view, &self.links, lasted);
+        self.discard_evidence(cx, &Evidence::Voided);
+        if lasted >= cx.config().profile.stall_floor() {
+            cx.effect(Effect::Stalled(lasted));
+        }
+    }
+
+    /// Treats simultaneous silence of all members as an outage of our own network.
+    fn check_outage(&mut self, cx: &mut Context, view: &View) {
+        let silence = self.links.total_silence(cx.now());
+        let others = view.online_count().saturating_sub(1);
+        if silence >= cx.period() * OUTAGE_PERIODS && others >= OUTAGE_PEERS_MIN {
+            self.discard_evidence(cx, &Evidence::Offline);
+            if others >= OUTAGE_AS_STALL_PEERS_MIN {
+                cx.effect(Effect::Stalled(silence));
+            }
+        }
+    }
+
+    /// Discards all evidence and restarts the investigations, because the silence was this node's fault.
+    pub(crate) fn discard_evidence(&mut self, cx: &mut Context, reason: &Evidence) {
+        self.indirect_probes.clear(cx);
+        self.investigations.restart_all(cx, reason);
+        self.links.reset_pings(cx);
     }
 }
 
 /// Queries.
 impl Detector {
-    /// The time-out of a ping to this peer.
-    pub(crate) fn rto(&self, config: &Config, peer: &NodeId) -> Duration {
-        let initial = config.profile.rto_initial();
-        self.links.get(peer).map_or(initial, |link| link.rtt.rto(initial))
+    pub(crate) fn links(&self) -> &Links {
+        &self.links
     }
 
-    /// The smoothed round-trip time to a peer.
-    pub(crate) fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
-        self.links.get(peer)?.rtt.smoothed()
+    /// The members that have recently pinged this node in turn.
+    pub(crate) fn observers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.schedule.observers()
     }
 
-    /// When the last frame from a peer arrived.
-    pub(crate) fn heard(&self, peer: &NodeId) -> Option<Moment> {
-        self.links.get(peer)?.heard
-    }
-
-    /// Whether a ping to this peer has missed its time-out, and no frame has arrived since.
-    pub(crate) fn is_overdue(&self, peer: &NodeId) -> bool {
-        self.links.get(peer).is_some_and(|link| link.missed > link.heard)
-    }
-
-    /// All peers that were heard, with the time of their last frame.
-    pub(crate) fn all_heard(&self) -> impl Iterator<Item = (&NodeId, Moment)> {
-        self.links.iter().filter_map(|(id, link)| Some((id, link.heard?)))
-    }
-
-    /// Whether the peer's host refused the last dial: its process has ended.
-    pub(crate) fn is_refused(&self, peer: &NodeId) -> bool {
-        self.links.get(peer).is_some_and(|link| link.refused)
-    }
-
-    /// Measured probability that a ping to a live peer fails, counting both directions.
-    pub(crate) fn loss(&self) -> f64 {
-        self.loss.get()
-    }
-
-    pub(crate) fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &Noted> {
-        self.cases.of(id)
-    }
-
-    /// The members that this node pings in turn.
-    pub(crate) fn subjects(&self) -> &BTreeSet<NodeId> {
-        &self.subjects
-    }
-
-    /// Whether a connection to this peer serves the detector.
+    /// Whether the detector uses the connection to this peer.
     pub(crate) fn needs(&self, peer: &NodeId) -> bool {
-        self.spacing.is_observer(peer)
-            || self.investigations.contains_key(peer)
-            || self.verifications.contains_key(peer)
+        self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }
 
-    /// How long no member has answered our pings.
-    pub(crate) fn common_silence(&self, now: Moment) -> Duration {
-        self.unheard_since.map_or(Duration::ZERO, |asked| now.since(asked))
+    pub(crate) fn is_investigating(&self, id: &NodeId) -> bool {
+        self.investigations.contains(id)
     }
 
-    /// Whether a recent local stall makes missing acks inconclusive.
-    pub(crate) fn is_dazed(&self, now: Moment, config: &Config) -> bool {
-        self.has_stalled_within(now, config.profile.rto_initial())
+    /// The pending claim about this member, as we gossip it.
+    pub(crate) fn pending_claim(&self, view: &View, id: &NodeId) -> Option<Claim> {
+        let PendingClaim { by, phi } = self.investigations.claim(id)?;
+        Some(view.get(id)?.claim_with(Verdict::Down, by, phi))
     }
 
-    /// Whether a stall of this process has ended within that time.
-    pub(crate) fn has_stalled_within(&self, now: Moment, time: Duration) -> bool {
-        self.stalled_until.is_some_and(|end| now.since(end) < time)
+    pub(crate) fn isolation(&self, cx: &Context, view: &View, now: Moment) -> Option<Isolation> {
+        self.isolation.check(cx, view, &self.links, now)
     }
 
-    /// Phi of a member: of its investigation, of the accusation, or of its present silence.
-    pub(crate) fn phi(&self, cx: &Context, id: &NodeId, entry: &Entry) -> f64 {
-        if let Some(investigation) = self.investigations.get(id) {
-            return self.phi_of(cx, id, investigation);
+    pub(crate) fn liveness(&self, cx: &Context, view: &View, now: Moment, entry: &Entry) -> Liveness {
+        let id = entry.record().id();
+        let phi = self.investigations.phi(cx, view, &self.links, now, &id);
+        Liveness {
+            id,
+            state: if entry.is_down() { State::Down } else { entry.state() },
+            remembered: entry.is_not_yet_heard(),
+            phi: phi.unwrap_or_else(|| self.phi_without_investigation(cx, now, entry)),
+            heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
+            connected: cx.is_connected(&id),
+            observed: self.subjects.contains(&id),
         }
-        let link = self.links.get(id).filter(|_| self.subjects.contains(id));
-        let history = link.map_or(0.0, |link| link.arrivals.phi(cx.now, cx.config.profile.stall_floor()));
-        if entry.is_present() && entry.version.state == State::Alive {
-            return history.min(cx.config.phi_suspect); // The arrival history alone doesn't raise a suspicion.
+    }
+
+    /// Phi of the accusation, or of a subject's current silence.
+    fn phi_without_investigation(&self, cx: &Context, now: Moment, entry: &Entry) -> f64 {
+        let id = entry.record().id();
+        let history = if self.subjects.contains(&id) { self.links.arrival_phi(cx, now, &id) } else { 0.0 };
+        if entry.is_online() && entry.state() == State::Alive {
+            return history.min(cx.config().phi_suspect); // The arrival history alone doesn't raise a suspicion.
         }
-        entry.accuser.as_deref().map_or(history, |(_, phi)| *phi)
+        entry.accuser().map_or(history, |(_, phi)| phi)
+    }
+
+    /// A member's entry together with the measurements.
+    pub(crate) fn describe(&self, cx: &Context, view: &View, now: Moment, entry: &Entry) -> Member {
+        let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(cx, view, now, entry);
+        let mut suspected_by = Vec::from_iter(entry.accuser().map(|(by, _)| by));
+        if entry.state() != State::Alive && self.is_investigating(&id) && !suspected_by.contains(&cx.me()) {
+            suspected_by.push(cx.me());
+        }
+        Member {
+            id,
+            name: entry.name().clone(),
+            name_conflict: entry.is_online() && view.name_conflict(&id).is_some(),
+            state,
+            unverified: entry.unverified().is_some(),
+            offline_for: entry.offline_for(now).filter(|_| id != cx.me()),
+            generation: entry.version().generation,
+            incarnation: entry.version().incarnation,
+            phi,
+            overdue: entry.state() == State::Alive && !entry.is_down() && phi >= cx.config().phi_down,
+            rtt: self.links.round_trip(&id),
+            heard,
+            addresses: entry.addresses().to_vec(),
+            rto: self.links.rto(cx, &id),
+            tags: entry.record().statement().tags.clone(),
+            role: entry.role(),
+            suspected_by,
+            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
+            stall_mean: view.stall_mean(cx.config(), &id),
+            connected,
+            observed,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::network::{Network, s};
-    use crate::{Membership, Profile};
+    use crate::tests::network::{context_and_view, keypair, s};
 
     #[test]
     fn a_ping_lost_long_ago_does_not_accuse_a_new_subject() {
-        let mut network = Network::grown(Profile::Lan, 1, 6, s(10));
-        let (now, id) = (network.now(), network.id(1));
-        let this = network.membership_mut(0);
-        let observe_anew = |this: &mut Membership, now| {
-            this.detector.subjects.remove(&id);
-            this.detect(now, Detector::choose_subjects);
-            assert!(this.detector.subjects.contains(&id));
-            this.detector.links[&id].unanswered.len()
+        let (mut cx, view) = context_and_view(6);
+        let (sent, id) = (cx.now(), keypair(1).id());
+        let mut detector = Detector::new(sent);
+        detector.on_ping_sent(&mut cx, id);
+        let mut unanswered_as_new_subject = |now| {
+            cx.set_now(now);
+            detector.subjects.remove(&id);
+            detector.choose_subjects(&mut cx, &view);
+            assert!(detector.subjects.contains(&id));
+            detector.links.unanswered_pings(&id)
         };
-        this.ping(now, id, Purpose::Check, None);
-        assert_eq!(observe_anew(this, now), 1, "it may still be answered");
-        assert_eq!(observe_anew(this, now + s(3)), 0);
+        assert_eq!(unanswered_as_new_subject(sent), 1, "it may still be answered");
+        assert_eq!(unanswered_as_new_subject(sent + s(3)), 0);
     }
 }

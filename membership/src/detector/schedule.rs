@@ -11,12 +11,12 @@ use std::time::Duration;
 const OBSERVERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub(crate) struct Spacing {
+pub(crate) struct ObserverSchedule {
     last: Moment,
     turns: BTreeMap<NodeId, Moment>,
 }
 
-impl Spacing {
+impl ObserverSchedule {
     /// Time until `observer`, which pings now, should ping again.
     pub(crate) fn next(&mut self, now: Moment, observer: NodeId, period: Duration) -> Duration {
         self.turns.retain(|_, turn| *turn + period > now);
@@ -36,7 +36,7 @@ impl Spacing {
 
     /// Frees all slots after a change of the rings. Slots of former observers would delay the new ones: during a large
     /// join, a member is pinged by dozens of observers that soon find a closer subject.
-    pub(crate) fn begin_anew(&mut self, now: Moment) {
+    pub(crate) fn reset(&mut self, now: Moment) {
         self.last = now;
     }
 
@@ -59,7 +59,7 @@ mod tests {
     fn observers_take_turns_one_period_apart() {
         const PERIOD: Duration = Duration::from_secs(1);
         let observers: Vec<_> = (0..5).map(|n| NodeId::from_bytes([n; 32])).collect();
-        let mut spacing = Spacing::default();
+        let mut spacing = ObserverSchedule::default();
         // All five ping at once, then each at its slot, for half a minute.
         let mut due: BTreeMap<NodeId, Moment> = observers.iter().map(|id| (*id, Moment::ZERO)).collect();
         let mut pings = Vec::new();
@@ -80,13 +80,13 @@ mod tests {
     fn former_observers_do_not_delay_new_ones() {
         const PERIOD: Duration = Duration::from_secs(1);
         let id = |n: u8| NodeId::from_bytes([n; 32]);
-        let mut spacing = Spacing::default();
+        let mut spacing = ObserverSchedule::default();
         let now = Moment::from_millis(10_000);
         (0..30).for_each(|n| {
             spacing.next(now, id(n), PERIOD);
         });
         assert!(spacing.next(now, id(30), PERIOD) > PERIOD * 30);
-        spacing.begin_anew(now);
+        spacing.reset(now);
         let waits = [31, 32].map(|n| spacing.next(now, id(n), PERIOD));
         assert_eq!(waits, [PERIOD, PERIOD * 2]);
     }
@@ -95,7 +95,7 @@ mod tests {
     fn early_pings_gain_nothing() {
         let (hasty, other) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
         let period = Duration::from_secs(1);
-        let mut spacing = Spacing::default();
+        let mut spacing = ObserverSchedule::default();
         let now = Moment::from_millis(10_000);
         spacing.next(now, other, period);
         let turn = spacing.next(now, hasty, period);

@@ -1,167 +1,166 @@
-//! Dissemination of news: piggybacked on probe frames, and pushed while hot.
+//! The broadcast queue: updates are piggybacked on pings and acks, and pushed while they are new.
 //!
 //! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows with log
-//! N, least-sent first. In addition, hot news is pushed at once to three random members, and again at each interval, so
-//! a change reaches all members after a few round trips instead of a few periods. The queue holds ids only; a frame
-//! carries the belief at the time of sending.
+//! N, least-sent first. In addition, queued updates are pushed at once to three random members, and again at each
+//! interval, so a change reaches all members after a few round trips instead of a few periods. The queue holds ids
+//! only; a frame carries the belief at the time of sending.
 //!
-//! News that a peer already has cools faster: receiving an update that we are spreading counts as [`HEARD_SENDS`] sends
+//! An update that peers already have leaves the queue sooner: receiving it counts as [`SENDS_PER_DUPLICATE`] sends
 //! (feedback with a counter: Demers and others, "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987,
 //! section 1.4). When a thousand members join at once, each update is sent a few times per member instead of
-//! 2 log2(N) + 4 times. Suspicions and deaths don't cool this way, because members that learn of them late keep sending
-//! to a dead peer.
+//! 2 log2(N) + 4 times. Accusations are exempt, because members that learn of them late keep sending to a dead peer.
 
-use crate::membership::Membership;
-use crate::message::{Brief, Message, Update};
-use crate::priority_map::Ranked;
-use crate::random;
-use crate::timers::Task;
+use crate::context::Context;
+use crate::message::{BRIEF_BYTES, Brief, Claim, Message, Update};
+use crate::priority_map::PriorityMap;
+use crate::timers::Timer;
+use crate::view::View;
 use crate::view::version::State;
+use chinwag_base::limits::UPDATES_PER_FRAME_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::time::Duration;
 
 /// Random members that receive each push.
 const FANOUT: usize = 3;
-/// The first sends carry the full record; later ones a brief, and a receiver without the record requests it.
+/// The first sends carry the full record; later ones only its version, and a receiver without the record requests it.
 const FULL_SENDS: u32 = 4;
-/// Receiving an update that we are spreading counts as this many sends.
-const HEARD_SENDS: u32 = 3;
+/// Receiving an update that is in our queue counts as this many sends.
+const SENDS_PER_DUPLICATE: u32 = 3;
 /// Maximum size of a pushed frame: dozens of records during a large join, and still quick on a slow link.
 const PUSH_BYTES_MAX: usize = 16 * 1024;
-
+/// Time that new updates wait for others to share the frame.
+const PUSH_DELAY: Duration = Duration::from_millis(1);
+/// Minimum time between two pushes.
+const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// Size of the smallest update, a bare version.
+const UPDATE_BYTES_MIN: usize = 1 + BRIEF_BYTES;
 /// Updates too large for the rest of a frame that are skipped before giving up. Without this bound, filling a frame
 /// with two of a thousand new records would scan all of them.
-const MISFITS_MAX: usize = 32;
+const SKIPS_MAX: usize = 32;
 
-/// Hot news: how often each member's update was sent.
 #[derive(Debug, Default)]
-pub(crate) struct News {
-    sends: Ranked<NodeId, u32>,
-    /// Whether news was added since the last push.
-    fresh: bool,
-    pushed: Moment,
+pub(crate) struct BroadcastQueue {
+    /// For each member with a queued update, the number of sends so far.
+    sends: PriorityMap<NodeId, u32>,
+    /// Whether an update or a peer was added since a push was last scheduled.
+    needs_push: bool,
+    last_push: Moment,
 }
 
-impl News {
-    /// Marks a member's state as news.
-    pub(crate) fn mark(&mut self, id: NodeId) {
+impl BroadcastQueue {
+    /// Queues our belief about a member.
+    pub(crate) fn enqueue(&mut self, id: NodeId) {
         self.sends.set(id, 0);
-        self.fresh = true;
+        self.needs_push = true;
     }
 
-    /// Triggers a push of hot news, after a new peer has connected.
-    pub(crate) fn freshen(&mut self) {
-        self.fresh = self.sends.first().is_some();
-    }
-
-    /// Counts a received update that we are spreading ourselves.
-    pub(crate) fn heard(&mut self, id: NodeId) {
-        if let Some(sends) = self.sends.get(&id) {
-            self.sends.set(id, sends.saturating_add(HEARD_SENDS));
-        }
-    }
-
-    pub(crate) fn forget(&mut self, id: &NodeId) {
+    pub(crate) fn remove(&mut self, id: &NodeId) {
         self.sends.remove(id);
     }
 
-    /// Whether an update was sent less than `sends_max` times.
-    pub(crate) fn is_hot(&self, sends_max: u32) -> bool {
-        self.sends.first().is_some_and(|(sends, _)| sends < sends_max)
-    }
-}
-
-impl Membership {
-    /// How often an update is sent: 2 log2(N) + 4 times.
-    pub(crate) fn news_sends_max(&self) -> u32 {
-        2 * (self.view.present_count() as u32 + 1).ilog2() + 4
+    /// Removes the updates of those members that are alive. A newcomer learns nothing that its peers don't know.
+    pub(crate) fn remove_alive(&mut self, view: &View, ids: &[NodeId]) {
+        ids.iter().filter(|id| view.state(id) == Some(State::Alive)).for_each(|id| self.remove(id));
     }
 
-    /// The least-sent updates that fit into one frame to `to`.
-    pub(crate) fn pick_news(&mut self, to: NodeId, mut room: usize) -> Vec<Update> {
-        let sends_max = self.news_sends_max();
-        let mut picked = Vec::new();
-        let mut counts = Vec::new();
-        let mut misfits = 0;
-        for (sends, id) in self.news.sends.iter() {
-            if room < SMALLEST_UPDATE || picked.len() + 2 > chinwag_base::limits::UPDATES_PER_FRAME_MAX {
+    /// Triggers a push, because there is a new peer.
+    pub(crate) fn on_connected(&mut self) {
+        self.needs_push = self.sends.first().is_some();
+    }
+
+    /// Counts a received update as sends, if it is a duplicate of a queued one.
+    pub(crate) fn on_received(&mut self, view: &View, update: &Update) {
+        let (id, version) = (update.id(), update.version());
+        if version.state == State::Alive
+            && view.version(&id) == Some(version)
+            && let Some(sends) = self.sends.get(&id)
+        {
+            self.sends.set(id, sends.saturating_add(SENDS_PER_DUPLICATE));
+        }
+    }
+
+    /// Whether updates are still being sent, so that views may differ temporarily.
+    pub(crate) fn is_active(&self, view: &View) -> bool {
+        self.sends.first().is_some_and(|(sends, _)| sends < sends_max(view))
+    }
+
+    /// Selects the least-sent updates that fit into `budget` bytes of a frame to `to`, and counts them as sent.
+    pub(crate) fn select(
+        &mut self,
+        view: &View,
+        to: NodeId,
+        mut budget: usize,
+        pending_claim: impl Fn(&NodeId) -> Option<Claim>,
+    ) -> Vec<Update> {
+        let sends_max = sends_max(view);
+        let (mut selected, mut sent, mut finished) = (Vec::new(), Vec::new(), Vec::new());
+        let mut skips = 0;
+        for (sends, id) in self.sends.iter() {
+            if budget < UPDATE_BYTES_MIN || selected.len() + 2 > UPDATES_PER_FRAME_MAX || skips == SKIPS_MAX {
                 break;
             }
-            if sends >= sends_max {
-                counts.push((id, None));
+            if id == to && sends < sends_max {
+                // The peer knows its own state best. The send counts anyway, so that the update leaves the queue even
+                // if this is the only peer.
+                sent.push((id, sends + 1));
                 continue;
             }
-            if id == to {
-                // The peer knows its own state best. Counted as sent all the same, so that the news cools if it is the
-                // only peer.
-                counts.push((id, Some(sends + 1)));
-                continue;
-            }
-            let Some(entry) = self.view.get(&id) else {
-                counts.push((id, None));
+            let Some(entry) = view.get(&id).filter(|_| sends < sends_max) else {
+                finished.push(id);
                 continue;
             };
-            let full = entry.version.state == State::Stopped || sends < FULL_SENDS;
-            let update = match self.detector.held_claim(&self.view, &id).or_else(|| entry.claim(id)) {
+            let is_full = entry.state() == State::Stopped || sends < FULL_SENDS;
+            let update = match pending_claim(&id).or_else(|| entry.claim()) {
                 Some(claim) => Update::Claim(claim),
-                None if full => Update::Record(entry.record.clone()),
-                None => Update::Brief(Brief { id, version: entry.version }),
+                None if is_full => Update::Record(entry.record().clone()),
+                None => Update::Brief(Brief { id, version: entry.version() }),
             };
-            if update.weight() <= room {
-                room -= update.weight();
-                picked.push(update);
-                counts.push((id, Some(sends + 1)));
+            if update.weight() <= budget {
+                budget -= update.weight();
+                selected.push(update);
+                sent.push((id, sends + 1));
             } else {
-                misfits += 1;
-                if misfits == MISFITS_MAX {
-                    break;
-                }
+                skips += 1;
             }
         }
-        for (id, sends) in counts {
-            match sends {
-                Some(sends) => self.news.sends.set(id, sends),
-                None => self.news.sends.remove(&id),
-            }
-        }
-        picked
+        sent.into_iter().for_each(|(id, sends)| self.sends.set(id, sends));
+        finished.iter().for_each(|id| self.remove(id));
+        selected
     }
 
-    /// Pushes hot news to three random members.
-    pub(crate) fn push(&mut self, now: Moment) {
-        let peers: Vec<NodeId> = self
-            .connected()
-            .filter(|id| self.view.is_present(id) && !self.detector.is_investigating(id))
-            .collect();
-        for peer in random::sample(&mut self.rng, peers, FANOUT) {
-            let updates = self.pick_news(peer, PUSH_BYTES_MAX);
+    /// Pushes queued updates to three random peers that are online and not silent.
+    pub(crate) fn push(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        is_silent: impl Fn(&NodeId) -> bool,
+        pending_claim: impl Fn(&NodeId) -> Option<Claim>,
+    ) {
+        let peers = cx.connections().peers().filter(|id| view.is_online(id) && !is_silent(id)).collect();
+        for peer in cx.sample(peers, FANOUT) {
+            let updates = self.select(view, peer, PUSH_BYTES_MAX, &pending_claim);
             if !updates.is_empty() {
-                self.send(peer, Lane::Gossip, Message::News(updates));
+                cx.send(peer, Lane::Gossip, Message::News(updates));
             }
         }
-        self.news.pushed = now;
-        if self.connected().next().is_some() && self.has_hot_news() {
-            self.agenda.set(Task::Push, now + self.config.profile.news_interval());
+        self.last_push = cx.now();
+        if !cx.connections().is_empty() && self.is_active(view) {
+            cx.set_timer(Timer::Push, cx.now() + cx.config().profile.push_interval());
         }
     }
 
     /// Schedules a push of new updates, together with those of the same burst of inputs.
-    pub(crate) fn schedule_push(&mut self, now: Moment) {
-        if std::mem::take(&mut self.news.fresh) && self.connected().next().is_some() {
-            let at = (now + PUSH_DELAY).max(self.news.pushed + PUSH_SPACING);
-            self.agenda.set_earlier(Task::Push, at);
+    pub(crate) fn schedule_push(&mut self, cx: &mut Context) {
+        if std::mem::take(&mut self.needs_push) && !cx.connections().is_empty() {
+            cx.set_timer_earlier(
+                Timer::Push,
+                (cx.now() + PUSH_DELAY).max(self.last_push + PUSH_INTERVAL_MIN),
+            );
         }
-    }
-
-    /// Whether news is in flight, so that views may differ temporarily.
-    pub(crate) fn has_hot_news(&self) -> bool {
-        self.news.is_hot(self.news_sends_max())
     }
 }
 
-/// How long new updates wait for others to share the frame.
-const PUSH_DELAY: Duration = Duration::from_millis(1);
-/// Minimum time between two pushes.
-const PUSH_SPACING: Duration = Duration::from_millis(20);
-/// A brief is the smallest update.
-const SMALLEST_UPDATE: usize = 1 + crate::message::BRIEF_BYTES;
+/// The number of sends of each update: 2 log2(N) + 4.
+fn sends_max(view: &View) -> u32 {
+    2 * (view.online_count() as u32 + 1).ilog2() + 4
+}

@@ -1,352 +1,335 @@
-//! View exchange when a connection opens, and reconciliation when digests differ.
+//! Anti-entropy for the view: an exchange when a connection opens, and reconciliation when digests differ.
 //!
-//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's parts, then the briefs of the parts
-//! that differ, and then send only the records that one side lacks, so the cost is proportional to the difference.
-//! Without this, a large join would leave a few views incomplete until news happened to reach them.
+//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's parts, then
+//! the versions in the parts that differ, and then send only the records that one side lacks, so the cost is
+//! proportional to the difference. Without this, a large join would leave a few views incomplete.
 
-use crate::Event;
-use crate::membership::Membership;
-use crate::message::{Brief, Hello, Message, Parts, Purpose, Summary, Update};
-use crate::random;
-use crate::timers::Task;
-use crate::view::{Unverified, part_of};
+use crate::context::{Context, Effect};
+use crate::event::Event;
+use crate::message::{Brief, Hello, Message, Parts, Summary, Update};
+use crate::timers::Timer;
+use crate::view::version::State;
+use crate::view::{View, merge, part_of};
 use chinwag_base::limits::{MEMBERS_MAX, UPDATES_PER_FRAME_MAX};
-use chinwag_base::{Digest, Lane, Moment, NodeId};
+use chinwag_base::{Digest, Grant, Lane, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Maximum size of one exchange frame: small enough that a slow link still answers pings in between.
-const EXCHANGE_BYTES_MAX: usize = 60 * 1024;
+/// Maximum size of one frame: small enough that a slow link still answers pings in between.
+const FRAME_BYTES_MAX: usize = 60 * 1024;
 /// Minimum time before the same record is requested from another peer.
-const WANT_AGAIN: Duration = Duration::from_millis(300);
-/// How long digests may differ before reconciliation starts: the difference may be news in flight.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// The same for a newly connected peer, whose view can't be explained by news in flight.
-const PATIENCE_FIRST: Duration = Duration::from_millis(50);
-/// How often hot news may postpone a reconciliation, so that constant news doesn't prevent it.
-const DELAYS_MAX: u8 = 1;
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
+/// Time for which digests may differ before reconciliation starts: the difference may be an update in flight.
+const RECONCILE_DELAY: Duration = Duration::from_secs(1);
+/// That delay for a newly connected peer, if no update is in flight.
+const RECONCILE_DELAY_FIRST: Duration = Duration::from_millis(50);
+/// Minimum time between two reconciliations. One usually transfers everything that is missing.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of times that updates in flight may postpone a reconciliation, so that constant change doesn't prevent it.
+const POSTPONEMENTS_MAX: u8 = 1;
 
 /// Requested records, planned reconciliations, and the state of the exchange with each connected peer.
 #[derive(Debug, Default)]
-pub(crate) struct Exchange {
-    /// Whether our view may lack members, because no peer has sent its own yet.
-    is_partial: bool,
-    wanted: BTreeMap<NodeId, Moment>,
-    due: BTreeMap<NodeId, Due>,
+pub(crate) struct ViewSync {
+    requested: BTreeMap<NodeId, Moment>,
+    planned: BTreeMap<NodeId, Reconciliation>,
     peers: BTreeMap<NodeId, Peer>,
 }
 
 #[derive(Debug)]
 struct Peer {
-    /// When we last sent it a `Hello`.
-    greeted: Moment,
+    /// Time of our last `Hello` to it.
+    last_hello: Moment,
     /// Digest of its view, as last received.
     digest: Option<Digest>,
 }
 
-/// A planned reconciliation.
 #[derive(Debug, Clone, Copy)]
-struct Due {
+struct Reconciliation {
     at: Moment,
-    delays: u8,
+    postponements: u8,
     /// Digest of our view at planning time.
-    ours: Digest,
+    own_digest: Digest,
 }
 
-impl Exchange {
-    pub(crate) fn new(is_partial: bool) -> Self {
-        Exchange { is_partial, ..Exchange::default() }
-    }
-
+/// Requests for single records.
+impl ViewSync {
     /// Whether to request this member's record now; if so, the request is noted.
-    pub(crate) fn may_want(&mut self, id: NodeId, now: Moment) -> bool {
-        if self.wanted.get(&id).is_some_and(|asked| now.since(*asked) < WANT_AGAIN) {
+    pub(crate) fn may_request(&mut self, cx: &Context, id: NodeId) -> bool {
+        let is_open = |requested: &Moment| cx.now().since(*requested) < REQUEST_TIMEOUT;
+        if self.requested.get(&id).is_some_and(is_open) {
             return false;
         }
-        if self.wanted.len() >= MEMBERS_MAX {
-            self.wanted.retain(|_, asked| now.since(*asked) < WANT_AGAIN);
+        if self.requested.len() >= MEMBERS_MAX {
+            self.requested.retain(|_, requested| is_open(requested));
         }
-        self.wanted.len() < MEMBERS_MAX && {
-            self.wanted.insert(id, now);
-            true
+        let has_capacity = self.requested.len() < MEMBERS_MAX;
+        if has_capacity {
+            self.requested.insert(id, cx.now());
         }
+        has_capacity
     }
 
-    /// Notes that the record has arrived.
-    pub(crate) fn satisfied(&mut self, id: &NodeId) {
-        self.wanted.remove(id);
+    /// Notes that a member's record has arrived.
+    pub(crate) fn on_record(&mut self, id: &NodeId) {
+        self.requested.remove(id);
     }
 
-    /// Forgets a peer that lost its connection.
-    pub(crate) fn on_disconnected(&mut self, id: &NodeId) {
-        self.due.remove(id);
-        self.peers.remove(id);
+    pub(crate) fn on_want(&self, cx: &mut Context, view: &View, from: NodeId, ids: &[NodeId]) {
+        send_updates(cx, view, from, ids, Message::News);
     }
 }
 
-impl Membership {
-    /// Whether the view has all members, except for those that have joined since the last contact. False for a newcomer until a
-    /// peer has sent its whole view; a count of members is too low until then.
-    pub fn knows_all_members(&self) -> bool {
-        !self.exchange.is_partial
-    }
-
-    /// Notes that a peer's whole view has arrived.
-    pub(crate) fn complete_view(&mut self, now: Moment) {
-        if std::mem::take(&mut self.exchange.is_partial) {
-            self.store_soon(now);
-        }
-    }
-
-    /// Completes a view that equals a peer's and has our inviter. Without this, two nodes that have both lost their lists would wait
-    /// for each other for ever.
-    pub(crate) fn complete_view_by_digest(&mut self, now: Moment) {
-        let grant = &self.me.identity().grant;
-        let inviter = grant.signer();
-        let knows_inviter = || {
-            grant.is_by_root() || self.view.get(&inviter).is_some() || self.roll().removal(&inviter).is_some()
-        };
-        let agrees = |peer: &Peer| peer.digest == Some(self.digest());
-        if self.exchange.is_partial && knows_inviter() && self.exchange.peers.values().any(agrees) {
-            self.complete_view(now);
-        }
-    }
-
-    pub(crate) fn say_hello(&mut self, now: Moment, to: NodeId) {
-        self.exchange.peers.entry(to).or_insert(Peer { greeted: now, digest: None }).greeted = now;
+/// The exchange on a new connection.
+impl ViewSync {
+    pub(crate) fn send_hello(&mut self, cx: &mut Context, view: &View, to: NodeId) {
+        let last_hello = cx.now();
+        self.peers.entry(to).or_insert(Peer { last_hello, digest: None }).last_hello = last_hello;
         let hello = Hello {
-            record: self.record().clone(),
-            digest: self.digest(),
-            roll: self.enrolment.digest(),
-            newcomer: self.exchange.is_partial || self.alive_peers().next().is_none(),
+            record: view.own_record().clone(),
+            digest: view.digest(),
+            roll: view.access().digest(),
+            newcomer: view.is_partial() || view.online_peers().next().is_none(),
         };
-        self.send(to, Lane::Bulk, Message::Hello(hello));
+        cx.send(to, Lane::Bulk, Message::Hello(hello));
     }
 
-    pub(crate) fn on_hello(&mut self, now: Moment, from: NodeId, hello: Hello) {
-        if hello.record.id() != from {
-            return self.event(Event::FrameRefused { from, why: "a greeting in another's name" });
-        }
-        if hello.roll != self.enrolment.digest() {
-            self.tell_roll(now, from);
-        }
-        self.learn_record(now, from, hello.record);
-        self.dialer.drop_seed(&from);
+    /// Answers a `Hello` whose record has been merged.
+    pub(crate) fn on_hello(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        from: NodeId,
+        hello: &Hello,
+        is_broadcasting: bool,
+    ) {
         // The peer reconnected before this end noticed the loss: it sent a `Hello` and expects one.
-        if self.exchange.peers.get(&from).is_none_or(|peer| now.since(peer.greeted) >= PATIENCE) {
-            self.say_hello(now, from);
+        if self.peers.get(&from).is_none_or(|peer| cx.now().since(peer.last_hello) >= RECONCILE_DELAY) {
+            self.send_hello(cx, view, from);
         }
-        if hello.newcomer && self.view.get(&from).is_some() {
-            let ids: Vec<NodeId> = self.view.iter().map(|(id, _)| *id).filter(|id| *id != from).collect();
-            self.send_updates(from, &ids, Message::View);
-            if self.knows_all_members() {
-                self.send(from, Lane::Bulk, Message::ViewEnd);
+        if hello.newcomer && view.contains(&from) {
+            let ids: Vec<NodeId> = view.iter().map(|(id, _)| *id).filter(|id| *id != from).collect();
+            send_updates(cx, view, from, &ids, Message::View);
+            if !view.is_partial() {
+                cx.send(from, Lane::Bulk, Message::ViewEnd);
             }
-        } else if hello.digest != self.digest() {
+        } else if hello.digest != view.digest() {
             self.set_digest(from, hello.digest);
-            if self.has_hot_news() {
+            if is_broadcasting {
                 // During a large join all views differ, and the missing records are already in flight.
-                self.plan_reconciliation(from, now + PATIENCE, 0);
+                self.plan(cx, view, from, cx.now() + RECONCILE_DELAY, 0);
             } else {
-                let delay = random::between(&mut self.rng, PATIENCE_FIRST, PATIENCE_FIRST * 3);
-                self.plan_reconciliation(from, now + delay, DELAYS_MAX);
+                let at = cx.random_deadline(RECONCILE_DELAY_FIRST, RECONCILE_DELAY_FIRST * 3);
+                self.plan(cx, view, from, at, POSTPONEMENTS_MAX);
             }
         }
         // The peer has our record from our `Hello`, but not our belief about it.
-        if self.view.get(&from).is_some_and(|entry| entry.version.state != crate::State::Alive) {
-            self.tell(now, from, None);
+        if view.state(&from).is_some_and(|state| state != State::Alive) {
+            cx.effect(Effect::SendBelief(from, None));
         }
     }
 
+    pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {
+        self.planned.remove(peer);
+        self.peers.remove(peer);
+    }
+
+    /// Completes a view that equals a peer's and has the signer of our grant. Without this, two nodes that have both
+    /// lost their views would wait for each other for ever.
+    pub(crate) fn complete_by_digest(&self, cx: &mut Context, view: &mut View, own_grant: &Grant) {
+        let inviter = own_grant.signer();
+        let knows_inviter = || {
+            own_grant.is_by_root()
+                || view.contains(&inviter)
+                || view.access().list().removal(&inviter).is_some()
+        };
+        let agrees = |peer: &Peer| peer.digest == Some(view.digest());
+        if view.is_partial() && knows_inviter() && self.peers.values().any(agrees) {
+            merge::view_end(cx, view);
+        }
+    }
+}
+
+/// Reconciliation.
+impl ViewSync {
     /// Handles the view digest on a ping or an ack.
-    pub(crate) fn note_digest(&mut self, now: Moment, from: NodeId, digest: Digest) {
+    pub(crate) fn on_digest(&mut self, cx: &mut Context, view: &View, from: NodeId, digest: Digest) {
         self.set_digest(from, digest);
-        if digest == self.digest() {
-            self.exchange.due.remove(&from);
-        } else if !self.exchange.due.contains_key(&from) {
-            self.plan_reconciliation(from, now + PATIENCE, 0);
+        if digest == view.digest() {
+            self.planned.remove(&from);
+        } else if !self.planned.contains_key(&from) {
+            self.plan(cx, view, from, cx.now() + RECONCILE_DELAY, 0);
         }
     }
 
     fn set_digest(&mut self, from: NodeId, digest: Digest) {
-        if let Some(peer) = self.exchange.peers.get_mut(&from) {
+        if let Some(peer) = self.peers.get_mut(&from) {
             peer.digest = Some(digest);
         }
     }
 
-    fn plan_reconciliation(&mut self, peer: NodeId, at: Moment, delays: u8) {
-        if self.is_connected(&peer) {
-            self.exchange.due.insert(peer, Due { at, delays, ours: self.digest() });
-            self.agenda.set_earlier(Task::Reconcile, at);
+    fn plan(&mut self, cx: &mut Context, view: &View, peer: NodeId, at: Moment, postponements: u8) {
+        if cx.is_connected(&peer) {
+            self.planned.insert(peer, Reconciliation { at, postponements, own_digest: view.digest() });
+            cx.set_timer_earlier(Timer::Reconcile, at);
         }
     }
 
-    /// Starts at most one reconciliation; the next one waits for its result. Peers that need none, or not yet, are
-    /// skipped without using up the turn, because during a large join all views differ at once.
-    pub(crate) fn reconcile_due(&mut self, now: Moment) {
-        while let Some((&peer, &Due { delays, ours, .. })) =
-            self.exchange.due.iter().filter(|(_, due)| due.at <= now).min_by_key(|(id, due)| (due.at, **id))
+    /// Starts at most one reconciliation; the next one waits for its result.
+    ///
+    /// Returns a peer whose reconciliation is postponed because its digest may be outdated. The caller pings it, for a
+    /// current digest, and calls again: during a large join all views differ, and such peers must not delay the others.
+    pub(crate) fn reconcile(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        is_broadcasting: bool,
+    ) -> Option<NodeId> {
+        let (now, digest) = (cx.now(), view.digest());
+        while let Some((&peer, &Reconciliation { postponements, own_digest, .. })) =
+            self.planned.iter().filter(|(_, plan)| plan.at <= now).min_by_key(|(id, plan)| (plan.at, **id))
         {
-            self.exchange.due.remove(&peer);
-            let digest = self.exchange.peers.get(&peer).and_then(|peer| peer.digest);
-            if digest.is_none_or(|digest| digest == self.digest()) {
+            self.planned.remove(&peer);
+            if self.peers.get(&peer).and_then(|peer| peer.digest).is_none_or(|theirs| theirs == digest) {
                 continue;
             }
-            if delays < DELAYS_MAX && (self.has_hot_news() || ours != self.digest()) {
-                // The peer's digest is outdated; the ack of a ping brings the current one.
-                self.plan_reconciliation(peer, now + PATIENCE, delays + 1);
-                self.ping(now, peer, Purpose::Check, None);
-                continue;
+            if postponements < POSTPONEMENTS_MAX && (is_broadcasting || own_digest != digest) {
+                self.plan(cx, view, peer, now + RECONCILE_DELAY, postponements + 1);
+                return Some(peer);
             }
-            self.event(Event::Diverged { peer, digest: self.digest() });
-            self.send_summary(peer);
+            cx.event(Event::Diverged { peer, digest });
+            send_summary(cx, view, peer);
             break;
         }
-        if let Some(next) = self.exchange.due.values().map(|due| due.at).min() {
-            self.agenda.set(Task::Reconcile, next.max(now + RECONCILIATION_SPACING));
-        }
+        let next = self.planned.values().map(|plan| plan.at).min()?;
+        cx.set_timer(Timer::Reconcile, next.max(now + RECONCILE_INTERVAL));
+        None
     }
 
-    fn send_summary(&mut self, to: NodeId) {
-        let bits = self.view.part_bits();
-        let parts = self.view.parts(bits);
-        self.send(to, Lane::Bulk, Message::Summary(Summary { bits, parts, roll: self.enrolment.digest() }));
-    }
-
-    pub(crate) fn on_summary(&mut self, now: Moment, from: NodeId, summary: &Summary) {
-        if summary.roll != self.enrolment.digest() {
-            self.tell_roll(now, from);
-        }
-        if self.view.part_bits() > summary.bits.saturating_add(2) {
+    /// Answers with the versions of all members in the parts that differ.
+    pub(crate) fn on_summary(&self, cx: &mut Context, view: &View, from: NodeId, summary: &Summary) {
+        if view.part_bits() > summary.bits.saturating_add(2) {
             // Our view is much larger: finer parts give smaller answers.
-            return self.send_summary(from);
+            return send_summary(cx, view, from);
         }
-        let ours = self.view.parts(summary.bits);
-        let differing: BTreeSet<u16> = (0u16..)
+        let ours = view.part_digests(summary.bits);
+        let mut differing: BTreeMap<u16, Vec<Brief>> = (0u16..)
             .zip(ours.iter().zip(&summary.parts))
             .filter(|(_, (our, their))| our != their)
-            .map(|(part, _)| part)
+            .map(|(part, _)| (part, Vec::new()))
             .collect();
-        let mut members: BTreeMap<u16, Vec<Brief>> =
-            differing.iter().map(|part| (*part, Vec::new())).collect();
-        for (id, entry) in self.view.iter() {
-            if let Some(part) = members.get_mut(&part_of(id, summary.bits))
-                && entry.unverified != Some(Unverified::Remembered)
-            {
-                part.push(Brief { id: *id, version: entry.version });
+        for (id, entry) in view.iter().filter(|(_, entry)| !entry.is_not_yet_heard()) {
+            if let Some(part) = differing.get_mut(&part_of(id, summary.bits)) {
+                part.push(Brief { id: *id, version: entry.version() });
             }
         }
-        self.send_parts(from, summary.bits, members);
+        send_parts(cx, from, summary.bits, differing);
     }
 
-    /// Sends whole parts, as many per frame as fit.
-    fn send_parts(&mut self, to: NodeId, bits: u8, members: BTreeMap<u16, Vec<Brief>>) {
-        let mut frame = Parts { bits, parts: Vec::new(), members: Vec::new() };
-        for (part, briefs) in members {
-            if briefs.len() > UPDATES_PER_FRAME_MAX {
-                continue;
-            }
-            if frame.members.len() + briefs.len() > UPDATES_PER_FRAME_MAX && !frame.parts.is_empty() {
-                let full =
-                    std::mem::replace(&mut frame, Parts { bits, parts: Vec::new(), members: Vec::new() });
-                self.send(to, Lane::Bulk, Message::Parts(full));
-            }
-            frame.parts.push(part);
-            frame.members.extend(briefs);
-        }
-        if !frame.parts.is_empty() {
-            self.send(to, Lane::Bulk, Message::Parts(frame));
-        }
-    }
-
-    /// Handles the peer's briefs for differing parts: requests newer records and sends those that the peer lacks.
-    pub(crate) fn on_parts(&mut self, now: Moment, from: NodeId, parts: Parts) {
+    /// Sends the records that the peer lacks in these parts. Returns the peer's versions that our view must merge.
+    pub(crate) fn on_parts(&self, cx: &mut Context, view: &View, from: NodeId, parts: Parts) -> Vec<Update> {
         let mut theirs = parts.members;
         // A correct peer sends them sorted and without duplicates; others are tolerated.
-        theirs.sort_by_key(|brief| brief.id);
+        theirs.sort_by_key(|their| their.id);
         let mut theirs =
             theirs.chunk_by(|one, next| one.id == next.id).filter_map(|same| same.last()).peekable();
         let named: BTreeSet<u16> = parts.parts.iter().copied().collect();
-        let (mut lacking, mut told) = (Vec::new(), Vec::new());
+        let (mut to_send, mut to_merge) = (Vec::new(), Vec::new());
         // Merge join of two sorted lists: during a large join, large parts differ in a few members only.
-        for (id, entry) in self.view.iter() {
-            while let Some(brief) = theirs.next_if(|brief| brief.id < *id) {
-                told.push(Update::Brief(*brief));
+        for (id, entry) in view.iter() {
+            while let Some(their) = theirs.next_if(|their| their.id < *id) {
+                to_merge.push(Update::Brief(*their));
             }
-            let newer = match theirs.next_if(|brief| brief.id == *id) {
-                Some(brief) => {
-                    // Equal beliefs are no news, unless they confirm a member that is only remembered.
-                    if brief.version != entry.version || entry.unverified == Some(Unverified::Remembered) {
-                        told.push(Update::Brief(*brief));
+            let is_ours_newer = match theirs.next_if(|their| their.id == *id) {
+                Some(their) => {
+                    // An equal version matters only if it confirms a member that we haven't heard yet.
+                    if their.version != entry.version() || entry.is_not_yet_heard() {
+                        to_merge.push(Update::Brief(*their));
                     }
-                    brief.version < entry.version
+                    their.version < entry.version()
                 }
                 None => named.contains(&part_of(id, parts.bits)),
             };
-            if newer {
-                lacking.push(*id);
+            if is_ours_newer {
+                to_send.push(*id);
             }
         }
-        told.extend(theirs.map(|brief| Update::Brief(*brief)));
-        self.send_updates(from, &lacking, Message::News);
-        self.learn(now, from, told);
-    }
-
-    pub(crate) fn on_want(&mut self, from: NodeId, ids: &[NodeId]) {
-        self.send_updates(from, ids, Message::News);
-    }
-
-    fn send_updates(&mut self, to: NodeId, ids: &[NodeId], kind: fn(Vec<Update>) -> Message) {
-        let (mut frame, mut bytes) = (Vec::new(), 0);
-        for id in ids {
-            let updates = self.view.updates(id);
-            let weight: usize = updates.iter().map(Update::weight).sum();
-            if bytes + weight > EXCHANGE_BYTES_MAX || frame.len() + updates.len() > UPDATES_PER_FRAME_MAX {
-                self.send(to, Lane::Bulk, kind(std::mem::take(&mut frame)));
-                bytes = 0;
-            }
-            bytes += weight;
-            frame.extend(updates);
-        }
-        if !frame.is_empty() {
-            self.send(to, Lane::Bulk, kind(frame));
-        }
+        to_merge.extend(theirs.map(|their| Update::Brief(*their)));
+        send_updates(cx, view, from, &to_send, Message::News);
+        to_merge
     }
 }
 
-/// Minimum time between two reconciliations. One usually transfers everything that is missing.
-const RECONCILIATION_SPACING: Duration = Duration::from_millis(200);
+fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
+    let bits = view.part_bits();
+    let summary = Summary { bits, parts: view.part_digests(bits), roll: view.access().digest() };
+    cx.send(to, Lane::Bulk, Message::Summary(summary));
+}
+
+/// Sends whole parts, as many per frame as fit.
+fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<Brief>>) {
+    let empty = || Parts { bits, parts: Vec::new(), members: Vec::new() };
+    let mut frame = empty();
+    for (part, members) in parts.into_iter().filter(|(_, members)| members.len() <= UPDATES_PER_FRAME_MAX) {
+        if frame.members.len() + members.len() > UPDATES_PER_FRAME_MAX && !frame.parts.is_empty() {
+            cx.send(to, Lane::Bulk, Message::Parts(std::mem::replace(&mut frame, empty())));
+        }
+        frame.parts.push(part);
+        frame.members.extend(members);
+    }
+    if !frame.parts.is_empty() {
+        cx.send(to, Lane::Bulk, Message::Parts(frame));
+    }
+}
+
+/// Sends our beliefs about these members, in as many frames of `kind` as needed.
+fn send_updates(cx: &mut Context, view: &View, to: NodeId, ids: &[NodeId], kind: fn(Vec<Update>) -> Message) {
+    let (mut frame, mut bytes) = (Vec::new(), 0);
+    for entry in ids.iter().filter_map(|id| view.get(id)) {
+        let updates = entry.updates();
+        let weight: usize = updates.iter().map(Update::weight).sum();
+        if bytes + weight > FRAME_BYTES_MAX || frame.len() + updates.len() > UPDATES_PER_FRAME_MAX {
+            cx.send(to, Lane::Bulk, kind(std::mem::take(&mut frame)));
+            bytes = 0;
+        }
+        bytes += weight;
+        frame.extend(updates);
+    }
+    if !frame.is_empty() {
+        cx.send(to, Lane::Bulk, kind(frame));
+    }
+}
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Profile;
-    use crate::tests::network::{Network, s};
-    use chinwag_base::Core;
+    use crate::Output;
+    use crate::tests::network::{context_and_view, keypair};
 
-    /// In a changing view, a peer whose reconciliation is postponed must not use up the turn of one that needs it now.
     #[test]
     fn a_postponed_reconciliation_does_not_delay_a_due_one() {
-        let mut network = Network::grown(Profile::Lan, 1, 24, s(20));
-        let (now, ids) = (network.now(), (1..24).map(|n| network.id(n)).collect::<Vec<_>>());
-        let this = network.membership_mut(0);
-        let (stale, ours) = (Digest::of("test", b"stale"), this.view.digest());
+        let (mut cx, view) = context_and_view(24);
+        let (now, ids) = (cx.now(), (1..24).map(|n| keypair(n).id()).collect::<Vec<_>>());
+        let (stale, later) = (Digest::of("test", b"stale"), now + Duration::from_nanos(1));
+        let mut sync = ViewSync::default();
         for (n, id) in ids.iter().enumerate() {
-            // All views differ except one, and the second to last has been postponed before.
-            this.set_digest(*id, if n == 0 { ours } else { stale });
-            let delays = if n == 22 { DELAYS_MAX } else { 0 };
-            this.exchange.due.insert(*id, Due { at: now, delays, ours: stale });
+            // All views differ except the first. The last one is due last, and has been postponed before.
+            let digest = Some(if n == 0 { view.digest() } else { stale });
+            let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
+            sync.peers.insert(*id, Peer { last_hello: now, digest });
+            sync.planned.insert(*id, Reconciliation { at, postponements, own_digest: stale });
         }
-        this.exchange.due.entry(ids[22]).and_modify(|due| due.at = now + Duration::from_nanos(1));
-        while this.poll_output().is_some() {}
-        this.reconcile_due(now + Duration::from_nanos(1));
-        let asked = |output: crate::Output| match output {
-            crate::Output::Send { to, message: Message::Summary(_), .. } => Some(to),
+        cx.set_now(later);
+        assert_eq!(std::iter::from_fn(|| sync.reconcile(&mut cx, &view, false)).count(), 21);
+        let receiver = |output| match output {
+            Output::Send { to, message: Message::Summary(_), .. } => Some(to),
             _ => None,
         };
-        let asked: Vec<NodeId> = std::iter::from_fn(|| this.poll_output()).filter_map(asked).collect();
-        assert_eq!(asked, [ids[22]]);
-        assert_eq!(this.exchange.due.len(), 21, "the others wait for news, once");
-        assert!(this.exchange.due.values().all(|due| due.at > now + PATIENCE / 2 && due.delays == 1));
+        let receivers: Vec<NodeId> = std::iter::from_fn(|| cx.poll_output()).filter_map(receiver).collect();
+        assert_eq!(receivers, [ids[22]]);
+        assert_eq!(sync.planned.len(), 21, "the others wait for updates in flight, once");
+        let is_postponed =
+            |plan: &Reconciliation| plan.at > now + RECONCILE_DELAY / 2 && plan.postponements == 1;
+        assert!(sync.planned.values().all(is_postponed));
     }
 }

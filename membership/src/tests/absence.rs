@@ -225,7 +225,7 @@ fn a_false_claim_about_a_connected_member_is_checked_first() {
             assert!(network.belief(1, 2).unwrap().incarnation.get() > 1, "it refuted");
             let (running, accused) = (network.running(), network.id(2));
             let mut all = running.iter().map(|n| network.membership(*n));
-            assert!(all.all(|this| this.detector.held_claim(&this.view, &accused).is_none()));
+            assert!(all.all(|this| !this.has_pending_claim(&accused)));
         }
     }
 }

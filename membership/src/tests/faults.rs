@@ -152,7 +152,7 @@ fn a_stale_member_learns_from_the_beliefs_on_pings() {
     let port = |port: u16| vec![format!("/ip4/10.0.0.9/tcp/{port}").parse().unwrap()];
     network.handle(2, Input::Addresses(port(9)));
     let two = network.id(2);
-    network.membership_mut(2).news.forget(&two);
+    network.membership_mut(2).drop_broadcast(&two);
     network.run(s(5));
     assert!((0..5).all(|n| network.belief(n, 2).unwrap().addresses == port(9)));
 }
@@ -165,7 +165,7 @@ fn what_news_missed_is_found_by_digests() {
         Membership::new(Config::new(overlay()), identity(9, 1), StoredMembers::default(), 1, network.now());
     let id = stranger.me();
     network.tell(1, 0, Update::Record(stranger.record().clone()));
-    network.membership_mut(1).news.forget(&id);
+    network.membership_mut(1).drop_broadcast(&id);
     let knows = |network: &Network, n: usize| network.membership(n).member(network.now(), &id).is_some();
     assert!(knows(&network, 1) && !knows(&network, 0));
     network.run(s(5));

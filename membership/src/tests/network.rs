@@ -1,5 +1,8 @@
 //! A small network in virtual time for scenario tests: memberships, frames in flight, and faults.
 
+use crate::context::Context;
+use crate::view::access::Access;
+use crate::view::{View, merge};
 use crate::{
     Config, DialFailure, Event, Identity, Input, Lost, Membership, Message, Output, Profile, Reached, Record,
     Route, Standing, State, StoredMembers, Update,
@@ -52,6 +55,17 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
     let (me, incarnation) = (identity(n, generation), Incarnation::new(incarnation));
     Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, Standing::Alive, ms(300)))
+}
+
+/// The context and the view of node 0, connected to `count - 1` live members, for tests of single parts.
+pub(crate) fn context_and_view(count: usize) -> (Context, View) {
+    let (me, now) = (keypair(0).id(), Moment::from_millis(10_000));
+    let mut cx = Context::new(Config::new(overlay()), me, 1, now);
+    let mut view = View::new(me, Access::new(identity(0, 1).grant, &[]), false);
+    (0..count).for_each(|n| merge::record(&mut cx, &mut view, me, record(n, 1, 1)));
+    (1..count).for_each(|n| cx.connections_mut().insert(keypair(n).id(), now, true));
+    cx.take_effects();
+    (cx, view)
 }
 
 /// The same identity with an admin's grant.
@@ -218,7 +232,8 @@ impl Network {
     /// The newest record of a node, as itself or, if it is down, as another one knows it.
     pub(crate) fn record(&self, of: usize) -> Arc<Record> {
         let by = self.hosts.core(of).or_else(|| self.hosts.core(self.running()[0]));
-        by.and_then(|by| by.view.get(&self.id(of))).expect("the node is known").record.clone()
+        let record = by.and_then(|by| by.records().find(|record| record.id() == self.id(of)));
+        record.expect("the node is known").clone()
     }
 
     pub(crate) fn running(&self) -> Vec<usize> {
@@ -415,7 +430,7 @@ impl Network {
         let grant_of = |n| self.membership(n).record().grant().clone();
         let (shown, answered) = (grant_of(dialler), grant_of(listener));
         let door = self.membership(listener);
-        if !door.enrolment.admits(&shown) || !self.membership(dialler).enrolment.admits(&answered) {
+        if door.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
             // Admission refuses the node, and shows an evicted one why.
             let eviction = door.roll().grant(&shown).err().cloned();
             let notices = eviction.map(|eviction| Arc::new(Notice::Eviction(eviction)));

@@ -1,293 +1,258 @@
-//! Merging received news into the view.
+//! Merges updates of peers and verdicts of the detector into the view, for members other than this node.
 //!
 //! A record is accepted if it is newer, within bounds and signed by its subject; a claim if it names the incarnation
-//! that we know. A brief is never accepted by itself, it only causes a request for the record. [`crate::view::rumour`] has
-//! the rules; this file applies them.
+//! that we know. A bare version is never accepted, it only causes a request for the record. [`crate::rumour`] has the
+//! rules; this file applies them.
 
-use crate::Event;
-use crate::connect::connections::has_new_public;
-use crate::detector::Held;
+use crate::connect::nat::has_new_public_address;
+use crate::context::{Context, Effect};
+use crate::detector::links::Links;
+use crate::detector::{PendingClaim, can_check_claim};
+use crate::event::Event;
 use crate::evidence::Evidence;
-use crate::membership::Membership;
-use crate::message::{Brief, Claim, Found, Message, Update};
+use crate::message::{Brief, Claim, Update};
+use crate::view::entry::{Entry, Unverified};
 use crate::view::record::{Record, RecordError};
 use crate::view::rumour::{self, OnClaim, OnRecord};
 use crate::view::snapshots::StoredMember;
-use crate::view::version::State;
-use crate::view::{Entry, Unverified};
-use chinwag_base::{Lane, Moment, NodeId};
+use crate::view::version::{State, Version};
+use crate::view::{View, access};
+use chinwag_base::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Membership {
-    /// Merges updates, and requests the records that briefs refer to.
-    pub(crate) fn learn(&mut self, now: Moment, from: NodeId, updates: Vec<Update>) {
-        let mut wanted = Vec::new();
-        for update in updates {
-            let id = update.id();
-            let version = update.version();
-            // Repeated accusations don't cool the news: members that learn late of a death keep sending to a dead peer.
-            if version.state == State::Alive && self.view.belief(&id) == Some(version) {
-                self.news.heard(id);
-            }
-            let wants = match update {
-                Update::Record(record) => {
-                    self.learn_record(now, from, record);
-                    false
-                }
-                Update::Brief(brief) => self.learn_brief(now, from, brief),
-                Update::Claim(claim) => self.learn_claim(now, from, claim),
-                Update::Offline(record) => {
-                    self.learn_offline(now, from, record);
-                    false
-                }
-            };
-            if wants && self.exchange.may_want(id, now) {
-                wanted.push(id);
+/// Merges an update from a peer. Returns whether the record that it refers to should be requested.
+pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, update: Update) -> bool {
+    match update {
+        Update::Record(new) => record(cx, view, from, new),
+        Update::Offline(new) => offline_record(cx, view, from, new),
+        Update::Brief(brief) => return bare_version(cx, view, links, from, brief),
+        Update::Claim(new) => return claim(cx, view, links, from, new),
+    }
+    false
+}
+
+/// Accepts a record that is valid and newer than the known one.
+pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) {
+    let id = record.id();
+    let is_same = |entry: &Entry| entry.version() == record.version() && *entry.record() == record;
+    match rumour::on_record(view.version(&id), record.version()) {
+        OnRecord::Old => {
+            if view.get(&id).is_some_and(|entry| entry.is_not_yet_heard() && is_same(entry)) {
+                confirm_by_peer(cx, view, id);
             }
         }
-        if !wanted.is_empty() {
-            self.send(from, Lane::Gossip, Message::Want(wanted));
-        }
+        OnRecord::Jump => refuse(cx, from, id, RecordError::Jump),
+        OnRecord::Believe => match verify(cx, view, record) {
+            Ok(record) => accept(cx, view, from, record),
+            Err(why) => refuse(cx, from, id, why),
+        },
     }
+}
 
-    /// Merges the view sent to a newcomer. Its members are not news to other peers, so it isn't gossiped.
-    pub(crate) fn learn_view(&mut self, now: Moment, from: NodeId, updates: Vec<Update>) {
-        let is_new = |update: &Update| self.view.get(&update.id()).is_none();
-        let new: Vec<NodeId> = updates.iter().filter(|update| is_new(update)).map(Update::id).collect();
-        self.learn(now, from, updates);
-        for id in new {
-            if self.view.get(&id).is_some_and(|entry| entry.version.state == State::Alive) {
-                self.news.forget(&id);
-            }
-        }
+/// Accepts the record of a member that is offline for the sender, without taking it for a sign of life.
+fn offline_record(cx: &mut Context, view: &mut View, from: NodeId, new: Arc<Record>) {
+    let id = new.id();
+    if rumour::on_record(view.version(&id), new.version()) != OnRecord::Believe {
+        return;
     }
+    // We have evidence of our own about such a member; only a claim can make it offline.
+    if view.is_online(&id) || cx.is_connected(&id) {
+        return record(cx, view, from, new);
+    }
+    match verify(cx, view, new) {
+        Ok(new) => {
+            insert(cx, view, new, Some(Duration::ZERO));
+            cx.effect(Effect::OfflineRecordAccepted(id));
+        }
+        Err(why) => refuse(cx, from, id, why),
+    }
+}
 
-    /// Accepts a record that is newer than the known one and valid.
-    pub(crate) fn learn_record(&mut self, now: Moment, from: NodeId, record: Arc<Record>) {
-        let id = record.id();
-        if id == self.me.id() {
-            return self.learn_of_own_key(&record);
-        }
-        match rumour::on_record(self.view.belief(&id), record.version()) {
-            OnRecord::Old => self.vouch_for_record(now, &record),
-            OnRecord::Jump => self.event(Event::RecordRefused { from, about: id, why: RecordError::Jump }),
-            OnRecord::Believe => match self.check_record(record) {
-                Ok(record) => self.believe_record(now, from, record),
-                // Its eviction is on its way to the sender.
-                Err(RecordError::Evicted) => {}
-                Err(why) => self.event(Event::RecordRefused { from, about: id, why }),
-            },
-        }
+/// Adds a node from disk, or a former member that a grant admits again.
+pub(crate) fn restore(cx: &mut Context, view: &mut View, StoredMember { record, offline_for }: StoredMember) {
+    let id = record.id();
+    if view.contains(&id) {
+        return;
     }
+    match verify(cx, view, record.clone()) {
+        Ok(record) => {
+            insert(cx, view, record, Some(offline_for));
+            cx.effect(Effect::Restored(id));
+        }
+        Err(RecordError::Evicted) => view.remove(record),
+        Err(why) => refuse(cx, cx.me(), id, why),
+    }
+}
 
-    /// A peer confirms a record that we only remembered from disk.
-    fn vouch_for_record(&mut self, now: Moment, record: &Arc<Record>) {
-        let remembered = |entry: &Entry| {
-            entry.unverified == Some(Unverified::Remembered)
-                && entry.version == record.version()
-                && entry.record == *record
-        };
-        if self.view.get(&record.id()).is_some_and(remembered) {
-            self.vouch(now, record.id());
-        }
+/// Notes that the view has all members, because a peer's whole view has arrived or equals ours.
+pub(crate) fn view_end(cx: &mut Context, view: &mut View) {
+    if view.mark_complete() {
+        cx.effect(Effect::ViewCompleted);
     }
+}
 
-    /// Accepts the record of a member that is offline for the sender, without taking it for a sign of life.
-    fn learn_offline(&mut self, now: Moment, from: NodeId, record: Arc<Record>) {
-        let id = record.id();
-        if rumour::on_record(self.view.belief(&id), record.version()) != OnRecord::Believe
-            && id != self.me.id()
-        {
-            return;
-        }
-        // We have evidence of our own about these; only a claim can end their presence.
-        if self.view.is_present(&id) || self.is_connected(&id) || id == self.me.id() {
-            return self.learn_record(now, from, record);
-        }
-        match self.check_record(record) {
-            Ok(record) => {
-                let is_known = self.view.get(&id).is_some();
-                self.view.put_offline(record, Duration::ZERO, now);
-                self.update_role(id, is_known);
-                self.news.forget(&id);
-                self.exchange.satisfied(&id);
-                self.plan_redial(now, id);
-                self.store_soon(now);
-            }
-            Err(RecordError::Evicted) => {}
-            Err(why) => self.event(Event::RecordRefused { from, about: id, why }),
-        }
-    }
+/// Stores a verified record, and derives its subject's role.
+pub(super) fn insert(cx: &mut Context, view: &mut View, record: Arc<Record>, offline_for: Option<Duration>) {
+    let id = record.id();
+    let is_known = view.contains(&id);
+    view.insert(record, offline_for, cx.now());
+    access::update_role(cx, view, id, is_known);
+}
 
-    /// Adds a node from disk, or a former member that a grant admits again. A member is dialled at once.
-    pub(crate) fn restore(&mut self, now: Moment, StoredMember { record, offline_for }: StoredMember) {
-        let id = record.id();
-        if self.view.get(&id).is_some() {
-            return;
-        }
-        match self.check_record(record.clone()) {
-            Ok(record) => {
-                self.view.put_offline(record, offline_for, now);
-                self.update_role(id, false);
-                self.dialer.plan_now(now, id);
-            }
-            Err(RecordError::Evicted) => self.view.remove(record),
-            Err(why) => self.event(Event::RecordRefused { from: self.me.id(), about: id, why }),
-        }
+fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>, RecordError> {
+    let known = view.get(&record.id());
+    if !view.access().admits(record.grant()) {
+        return Err(RecordError::Evicted);
     }
+    if known.is_none() && view.is_full() {
+        return Err(RecordError::Full);
+    }
+    cx.config().pool.verify(record, cx.config().overlay, known.map(|entry| entry.record().grant()))
+}
 
-    fn check_record(&self, record: Arc<Record>) -> Result<Arc<Record>, RecordError> {
-        let known = self.view.get(&record.id());
-        if !self.enrolment.admits(record.grant()) {
-            return Err(RecordError::Evicted);
-        }
-        if known.is_none() && self.view.is_full() {
-            return Err(RecordError::Full);
-        }
-        self.config.pool.verify(record, self.config.overlay, known.map(|entry| entry.record.grant()))
+fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {
+    // The sender of an evicted member's record is not at fault: the eviction is on its way to it.
+    if why != RecordError::Evicted {
+        cx.event(Event::RecordRefused { from, about, why });
     }
+}
 
-    fn believe_record(&mut self, now: Moment, from: NodeId, record: Arc<Record>) {
-        let (id, version) = (record.id(), record.version());
-        let known = self.view.get(&id);
-        let was_alive = known.is_some_and(|e| {
-            e.is_present() && e.version.state == State::Alive && e.version.generation == version.generation
-        });
-        let tags = &record.statement().tags;
-        let is_tagged = known.is_some_and(|entry| entry.record.statement().tags != *tags)
-            || known.is_none() && !tags.is_empty();
-        let addresses = &record.statement().addresses;
-        let has_moved =
-            known.is_some_and(|entry| has_new_public(&entry.record.statement().addresses, addresses));
-        let is_new = known.is_none();
-        let had_namesake = self.view.namesake(&id).is_some() && known.is_some();
-        let namesake = self.view.put(record.clone(), None, now);
-        self.update_role(id, !is_new);
-        self.news.mark(id);
-        self.exchange.satisfied(&id);
-        self.detector.close_investigation(&mut self.agenda, &id);
-        let (name, tags) = (record.statement().name.clone(), tags.clone());
-        if is_new {
-            self.store_soon(now);
-        } else {
-            self.store_later(now);
-        }
-        if version.state == State::Stopped {
-            self.plan_redial(now, id);
-            self.detector.note(now, id, Evidence::Stopped);
-            return self.event(Event::Stopped { id, name });
-        }
-        self.detect(now, |d, _, fx| d.answer_verifications(fx, id, Found::Life));
-        if !was_alive {
-            let (generation, incarnation) = (version.generation, version.incarnation);
-            self.detector.note(now, id, Evidence::Alive(incarnation));
-            self.event(Event::Alive { id, name: name.clone(), generation, incarnation });
-            self.plan_first_dial(now, id);
-        }
-        if has_moved {
-            self.follow_move(now, id);
-        }
-        if is_tagged {
-            self.event(Event::Tagged { id, name: name.clone(), tags });
-        }
-        if let Some(second) = namesake
-            && !had_namesake
-        {
-            self.event(Event::NameConflict { name, first: id, second });
-        }
-        if from == id {
-            self.sign_of_life(now, id);
-        }
+/// Stores a verified, newer record, and reports what it changes.
+fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) {
+    let (id, version, statement) = (record.id(), record.version(), record.statement());
+    let known = view.get(&id);
+    let is_new = known.is_none();
+    let was_alive = known.is_some_and(|entry| {
+        entry.is_online() && entry.state() == State::Alive && entry.version().generation == version.generation
+    });
+    let has_new_tags =
+        known.map_or(!statement.tags.is_empty(), |entry| entry.record().statement().tags != statement.tags);
+    let has_moved =
+        known.is_some_and(|entry| has_new_public_address(entry.addresses(), &statement.addresses));
+    let had_name_conflict = view.name_conflict(&id).is_some();
+    insert(cx, view, record.clone(), None);
+    cx.effect(Effect::RecordAccepted { id, is_new });
+    let name = statement.name.clone();
+    if version.state == State::Stopped {
+        cx.log_evidence(id, Evidence::Stopped);
+        return cx.event(Event::Stopped { id, name });
     }
+    if !was_alive {
+        report_alive(cx, view, id, Evidence::Alive(version.incarnation));
+        cx.effect(Effect::Online(id));
+    }
+    if has_moved {
+        cx.effect(Effect::AddressChanged(id));
+    }
+    if has_new_tags {
+        cx.event(Event::Tagged { id, name: name.clone(), tags: statement.tags.clone() });
+    }
+    if let Some(second) = view.name_conflict(&id).filter(|_| !had_name_conflict) {
+        cx.event(Event::NameConflict { name, first: id, second });
+    }
+    if from == id {
+        cx.effect(Effect::AnnouncedItself(id));
+    }
+}
 
-    /// Handles a brief. Returns whether the record behind it should be requested.
-    pub(crate) fn learn_brief(&mut self, now: Moment, from: NodeId, brief: Brief) -> bool {
-        let Brief { id, version } = brief;
-        if id == self.me.id() {
-            return self.learn_of_ourselves(now, from, version);
-        }
-        let is_wanted = rumour::is_wanted(self.view.belief(&id), version);
-        let Some(entry) = self.view.get(&id) else { return is_wanted };
-        if version.is_same_incarnation(&entry.version) {
-            if version >= entry.version
-                && version.state.is_present()
-                && entry.unverified == Some(Unverified::Remembered)
-            {
-                self.vouch(now, id);
-            }
-            // Suspicion and death need a claim, a goodbye needs its signed record.
-            return is_wanted && !self.disbelieve(now, from, id, version.state);
-        }
-        is_wanted
+/// Handles a version without its proof. Returns whether the record should be requested.
+fn bare_version(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, heard: Brief) -> bool {
+    let Brief { id, version } = heard;
+    let is_wanted = rumour::is_wanted(view.version(&id), version);
+    let Some(entry) = view.get(&id).filter(|entry| version.is_same_incarnation(&entry.version())) else {
+        return is_wanted;
+    };
+    if version >= entry.version() && version.state.is_present() && entry.is_not_yet_heard() {
+        confirm_by_peer(cx, view, id);
     }
+    // Suspicion and death need a claim, a shutdown needs its signed record.
+    is_wanted && !reject_if_heard(cx, links, from, id, version.state)
+}
 
-    /// Handles a claim. Returns whether the record that it refers to should be requested.
-    fn learn_claim(&mut self, now: Moment, from: NodeId, claim: Claim) -> bool {
-        let (id, version) = (claim.id, claim.version());
-        if id == self.me.id() {
-            return self.learn_of_ourselves(now, from, version);
-        }
-        match rumour::on_claim(self.view.belief(&id), version) {
-            OnClaim::Ignore => return false,
-            OnClaim::Want => return true,
-            OnClaim::Believe if self.disbelieve(now, from, id, version.state) => return false,
-            // The claim was queued while we stalled and may have been refuted since. If not, the next digest exchange
-            // brings it.
-            OnClaim::Believe if version.state == State::Down && self.detector.is_dazed(now, &self.config) => {
-                return false;
-            }
-            OnClaim::Believe => {}
-        }
-        let phi = f64::from(claim.phi_tenths) / 10.0;
-        if version.state == State::Down && self.context(now).may_check(&id) {
-            self.hold(now, id, Held { by: claim.by, phi });
-            return false;
-        }
-        self.accuse(now, id, version.state, claim.by, phi);
-        if version.state == State::Suspect {
-            self.detect(now, |d, cx, fx| d.on_suspicion(cx, fx, id));
-        }
-        false
+/// Handles a claim. Returns whether the record that it refers to should be requested.
+fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
+    let (id, state) = (claim.id, claim.version().state);
+    match rumour::on_claim(view.version(&id), claim.version()) {
+        OnClaim::Ignore => return false,
+        OnClaim::Want => return true,
+        OnClaim::Believe if reject_if_heard(cx, links, from, id, state) => return false,
+        // The claim was queued while we stalled and may have been refuted since. If not, the next digest exchange
+        // brings it.
+        OnClaim::Believe if state == State::Down && links.are_inconclusive(cx) => return false,
+        OnClaim::Believe => {}
     }
+    let (by, phi) = (claim.by, f64::from(claim.phi_tenths) / 10.0);
+    if state == State::Down && can_check_claim(cx, view, &id) {
+        // The member is suspect until our own check ends.
+        if view.state(&id) == Some(State::Alive) {
+            accusation(cx, view, id, State::Suspect, by, phi);
+        }
+        cx.effect(Effect::DownClaimed(id, PendingClaim { by, phi }));
+        return false;
+    }
+    accusation(cx, view, id, state, by, phi);
+    if state == State::Suspect {
+        cx.effect(Effect::Suspected(id));
+    }
+    false
+}
 
-    /// Holds a claim that a connected member is down; the member is suspect until our own check ends.
-    fn hold(&mut self, now: Moment, id: NodeId, held: Held) {
-        if self.view.get(&id).is_some_and(|entry| entry.version.state == State::Alive) {
-            self.accuse(now, id, State::Suspect, held.by, held.phi);
-        }
-        // A held claim is still gossiped: a check at every hop would slow dissemination.
-        if self.detector.hold(now, id, held) {
-            self.news.mark(id);
-        }
-        self.detect(now, |d, cx, fx| d.judge(cx, fx, id));
+/// Rejects an accusation of a member that we currently receive frames from, and sends it to the accused, which refutes
+/// it for all members. Returns whether it is rejected.
+fn reject_if_heard(cx: &mut Context, links: &Links, from: NodeId, id: NodeId, state: State) -> bool {
+    let recent = (links.rto(cx, &id) * 2).max(cx.config().profile.stall_floor());
+    let is_heard = links.last_heard(&id).is_some_and(|heard| cx.now().since(heard) < recent);
+    let is_rejected = is_heard && cx.is_connected(&id) && state != State::Stopped && from != id;
+    if is_rejected {
+        cx.effect(Effect::SendBelief(id, Some(state)));
     }
+    is_rejected
+}
 
-    /// Rejects an accusation of a member that we currently receive frames from, and sends it to the accused, which
-    /// refutes it for all members.
-    fn disbelieve(&mut self, now: Moment, from: NodeId, id: NodeId, state: State) -> bool {
-        let fresh = (self.detector.rto(&self.config, &id) * 2).max(self.config.profile.stall_floor());
-        let is_heard = self.detector.heard(&id).is_some_and(|heard| now.since(heard) < fresh);
-        if !is_heard || !self.is_connected(&id) || state == State::Stopped || from == id {
-            return false;
-        }
-        self.tell(now, id, Some(state));
-        true
+/// Applies an accusation: a verdict of our own, or an accepted claim.
+pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: State, by: NodeId, phi: f64) {
+    let Some(entry) = view.get(&id) else { return };
+    let (name, incarnation, was_down) = (entry.name().clone(), entry.version().incarnation, entry.is_down());
+    view.accuse(&id, state, by, phi, cx.now());
+    cx.log_evidence(id, Evidence::Accused { state, by, phi });
+    cx.effect(Effect::BeliefChanged(id));
+    if state == State::Suspect {
+        return cx.event(Event::Suspect { id, name, incarnation, by, phi });
     }
+    cx.event(Event::Down { id, name, incarnation, by, phi, unverified: false });
+    cx.effect(Effect::Down { id, was_down });
+}
 
-    /// A peer's view shows a member as alive that we only remembered.
-    fn vouch(&mut self, now: Moment, id: NodeId) {
-        if self.view.set_unverified(&id, None, now) {
-            self.detector.note(now, id, Evidence::Vouched);
-            self.show_alive(id);
-            self.plan_first_dial(now, id);
-        }
-    }
+/// Marks a member as down by silence alone. This belief is not gossiped.
+pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, silent: Duration, phi: f64) {
+    let Some(entry) = view.get(&id) else { return };
+    let (name, incarnation) = (entry.name().clone(), entry.version().incarnation);
+    view.set_unverified(&id, Some(Unverified::Silent), cx.now());
+    cx.log_evidence(id, Evidence::GivenUp { silent });
+    cx.event(Event::Down { id, name, incarnation, by: cx.me(), phi, unverified: true });
+    cx.effect(Effect::Down { id, was_down: false });
+}
 
-    pub(crate) fn show_alive(&mut self, id: NodeId) {
-        let Some(entry) = self.view.get(&id) else { return };
-        let name = entry.record.statement().name.clone();
-        let (generation, incarnation) = (entry.version.generation, entry.version.incarnation);
-        self.event(Event::Alive { id, name, generation, incarnation });
+/// Marks a member as online if it was down without a verdict. A verdict needs the member's refutation instead.
+pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
+    if view.set_unverified(&id, None, cx.now()) {
+        report_alive(cx, view, id, Evidence::Answered);
+        cx.effect(Effect::BeliefChanged(id));
     }
+}
+
+/// Marks a member as online that this node hasn't heard yet, because it is online in a peer's view.
+fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
+    if view.set_unverified(&id, None, cx.now()) {
+        report_alive(cx, view, id, Evidence::Vouched);
+        cx.effect(Effect::Online(id));
+    }
+}
+
+fn report_alive(cx: &mut Context, view: &View, id: NodeId, evidence: Evidence) {
+    let Some(entry) = view.get(&id) else { return };
+    let Version { generation, incarnation, .. } = entry.version();
+    cx.log_evidence(id, evidence);
+    cx.event(Event::Alive { id, name: entry.name().clone(), generation, incarnation });
 }

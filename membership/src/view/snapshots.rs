@@ -1,12 +1,13 @@
-//! What a node keeps on disk about its overlay: the members' signed records and the roll.
+//! Snapshots of the view for the disk: the members' signed records and the access list.
 //!
-//! Both are security state. Without the records a node counts too few members, and without the roll it admits evicted nodes.
-//! The driver stores them as one snapshot, which replaces the previous one atomically. Snapshots are rate-limited, so a member
-//! that changes its record in a loop can't cause a disk write each time.
+//! Both are security state. Without the records a node counts too few members, and without the access list it admits
+//! evicted nodes. Each snapshot replaces the previous one atomically. Snapshots are rate-limited, so a member that
+//! changes its record in a loop can't cause a disk write each time.
 
+use crate::context::Context;
 use crate::io::Output;
-use crate::membership::Membership;
-use crate::timers::Task;
+use crate::timers::Timer;
+use crate::view::View;
 use crate::view::record::Record;
 use chinwag_base::{Moment, Notice};
 use serde::{Deserialize, Serialize};
@@ -14,99 +15,95 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Minimum time between two snapshots if the set of members has changed.
-const URGENT_SPACING: Duration = Duration::from_millis(50);
+const URGENT_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum time between two snapshots if only a member's record has changed.
-const SPACING: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two snapshots that only add to the time for which members have been offline.
-const OFFLINE_TIME_SPACING: Duration = Duration::from_secs(6 * 3_600);
+const OFFLINE_TIME_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
-/// A snapshot of the members and the roll. The default is that of a node that has stored nothing.
+/// A snapshot of the members and the access list. The default is that of a node that has stored nothing.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct StoredMembers {
-    /// The other members, and the former ones. The roll and the wall clock decide which are which.
+    /// The other members, and the former ones. The access list and the wall clock decide which are which.
     pub members: Vec<StoredMember>,
-    /// The notices of the roll.
+    /// The changes that make up the access list.
     pub notices: Vec<Arc<Notice>>,
-    /// Whether members may be missing, because no peer has sent its list yet.
+    /// Whether members may be missing, because no peer has sent its view yet.
     pub is_partial: bool,
 }
 
-/// One member of a [`StoredMembers`].
+/// One member in [`StoredMembers`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredMember {
-    /// Its newest record.
+    /// The member's newest record.
     pub record: Arc<Record>,
     /// As [`Member::offline_for`](crate::Member::offline_for); zero if it was online.
     pub offline_for: Duration,
 }
 
-/// The snapshots that were given to the driver.
+/// Schedules snapshots, and tracks which of them are durable.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
-    /// The serial number of the last one; the first has 1.
+    /// The serial number of the last snapshot; the first has 1.
     serial: u64,
-    /// When the last one was taken.
-    taken: Option<Moment>,
-    /// The serial number of the last durable one.
+    last_taken: Option<Moment>,
+    /// The serial number of the last durable snapshot.
     durable: u64,
 }
 
-impl Membership {
-    /// Whether the last snapshot is durable. It has every notice of the roll, since those are stored without delay.
-    pub fn is_stored(&self) -> bool {
-        self.snapshots.durable == self.snapshots.serial
-    }
-
-    /// Takes a snapshot now. Returns its serial number.
-    pub(crate) fn store(&mut self, now: Moment) -> u64 {
-        let others = self.view.iter().filter(|(id, _)| **id != self.me.id());
+impl Snapshots {
+    /// Takes a snapshot now. It includes `leaves`, which enter the access list only once they are durable.
+    pub(crate) fn store(&mut self, cx: &mut Context, view: &View, leaves: impl Iterator<Item = Arc<Notice>>) {
+        let others = view.iter().filter(|(id, _)| **id != cx.me());
         let members = others
-            .map(|(_, entry)| (&entry.record, entry.offline_for(now).unwrap_or_default()))
-            .chain(self.view.former().map(|record| (record, Duration::ZERO)))
+            .map(|(_, entry)| (entry.record(), entry.offline_for(cx.now()).unwrap_or_default()))
+            .chain(view.former().map(|record| (record, Duration::ZERO)))
             .map(|(record, offline_for)| StoredMember { record: record.clone(), offline_for });
         let members = Arc::new(StoredMembers {
             members: members.collect(),
-            notices: self.roll().notices().chain(self.leaves.unstored()).cloned().collect(),
-            is_partial: !self.knows_all_members(),
+            notices: view.access().list().notices().cloned().chain(leaves).collect(),
+            is_partial: view.is_partial(),
         });
-        self.snapshots.serial += 1;
-        self.snapshots.taken = Some(now);
-        self.agenda.remove(&Task::Store);
-        self.emit(Output::Store { serial: self.snapshots.serial, members });
-        self.snapshots.serial
+        self.serial += 1;
+        self.last_taken = Some(cx.now());
+        cx.cancel_timer(Timer::Snapshot);
+        cx.output(Output::Store { serial: self.serial, members });
     }
 
-    /// Schedules a snapshot, because the set of members has changed.
-    pub(crate) fn store_soon(&mut self, now: Moment) {
-        self.schedule_store(now, URGENT_SPACING);
-    }
-
-    /// Schedules a snapshot, because a member's record has changed.
-    pub(crate) fn store_later(&mut self, now: Moment) {
-        self.schedule_store(now, SPACING);
-    }
-
-    /// Schedules a snapshot if members are offline, so that a crash loses little of their time.
-    pub(crate) fn store_offline_time(&mut self, now: Moment) {
-        if self.view.len() > self.view.present_count() {
-            self.schedule_store(now, OFFLINE_TIME_SPACING);
+    /// Takes the scheduled snapshot now, because the process is about to exit.
+    pub(crate) fn flush(&mut self, cx: &mut Context, view: &View, leaves: impl Iterator<Item = Arc<Notice>>) {
+        if cx.is_timer_set(Timer::Snapshot) {
+            self.store(cx, view, leaves);
         }
     }
 
-    /// Takes the scheduled snapshot, because the process is about to exit.
-    pub(crate) fn store_before_exit(&mut self, now: Moment) {
-        if self.agenda.get(&Task::Store).is_some() {
-            self.store(now);
+    /// Schedules a snapshot after a change of the view. A change of the set of members is urgent.
+    pub(crate) fn on_changed(&self, cx: &mut Context, is_urgent: bool) {
+        self.schedule(cx, if is_urgent { URGENT_INTERVAL } else { INTERVAL });
+    }
+
+    /// Schedules a snapshot if members are offline, so that a crash loses little of their offline time.
+    pub(crate) fn schedule_offline_time(&self, cx: &mut Context, view: &View) {
+        if view.len() > view.online_count() {
+            self.schedule(cx, OFFLINE_TIME_INTERVAL);
         }
     }
 
-    pub(crate) fn on_stored(&mut self, now: Moment, serial: u64) {
-        self.snapshots.durable = self.snapshots.durable.max(serial);
-        self.accept_stored_leaves(now, serial);
+    fn schedule(&self, cx: &mut Context, interval: Duration) {
+        let due = self.last_taken.map_or(cx.now(), |taken| (taken + interval).max(cx.now()));
+        cx.set_timer_earlier(Timer::Snapshot, due);
     }
 
-    fn schedule_store(&mut self, now: Moment, spacing: Duration) {
-        let due = self.snapshots.taken.map_or(now, |taken| (taken + spacing).max(now));
-        self.agenda.set_earlier(Task::Store, due);
+    pub(crate) fn on_stored(&mut self, serial: u64) {
+        self.durable = self.durable.max(serial);
+    }
+
+    pub(crate) fn next_serial(&self) -> u64 {
+        self.serial + 1
+    }
+
+    /// Whether the last snapshot is durable.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.durable == self.serial
     }
 }

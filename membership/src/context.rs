@@ -1,0 +1,261 @@
+//! The context of every part: time, settings, random numbers, timers, connections and outputs.
+//!
+//! A part never calls another part. It reports an [`Effect`], which [`Membership`](crate::Membership) routes to the
+//! parts that it concerns. Outputs queue up behind pending effects, so they leave in the order in which they were
+//! caused.
+
+use crate::config::Config;
+use crate::connect::connections::Connections;
+use crate::detector::PendingClaim;
+use crate::event::Event;
+use crate::evidence::{Evidence, EvidenceLog};
+use crate::io::Output;
+use crate::message::{Message, Purpose};
+use crate::timers::{Timer, Timers};
+use crate::view::version::State;
+use chinwag_base::{Lane, Moment, NodeId};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A finding or a request of one part that concerns other parts.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Ping this member, or dial it if it isn't connected.
+    Probe(NodeId, Purpose),
+    /// Ping this member if it is connected.
+    Ping(NodeId),
+    /// Send this member our belief about it, so that it can refute. The state overrides the one in our view.
+    SendBelief(NodeId, Option<State>),
+    /// Dial this member regardless of its back-off.
+    Dial(NodeId),
+    /// Dial this member in place of a running dial.
+    RestartDial(NodeId),
+    /// Connect to this member and keep the connection, also in a partial mesh.
+    KeepConnected(NodeId),
+    /// Try hole punching and relays for this member, unless it connects first.
+    TraverseNat(NodeId),
+    /// Store a snapshot of the view now.
+    Snapshot,
+
+    /// An indirect probe has reached this member.
+    Confirmed(NodeId),
+    /// The detector declares a member suspect or down, by its own evidence or by a claim that it has confirmed.
+    Verdict { id: NodeId, state: State, by: NodeId, phi: f64 },
+    /// A member has been silent for so long that it is down, although too few indirect probers exist.
+    SilenceTimeout { id: NodeId, silent: Duration, phi: f64 },
+    /// This process didn't run, or received no frame, for this long.
+    Stalled(Duration),
+    /// A relay is back. Until now the members behind it had no way to answer.
+    RelayRestored,
+
+    /// Our belief about this member has changed, and must be broadcast.
+    BeliefChanged(NodeId),
+    /// The view has accepted a newer record. `is_new`: the member was unknown.
+    RecordAccepted { id: NodeId, is_new: bool },
+    /// The view has accepted the record of a member that is offline.
+    OfflineRecordAccepted(NodeId),
+    /// A member has sent its own newer record, which is a sign of life.
+    AnnouncedItself(NodeId),
+    /// The view has loaded a member from disk, or has readmitted a former member.
+    Restored(NodeId),
+    /// A member has joined, restarted or returned.
+    Online(NodeId),
+    /// A member has announced a new public address.
+    AddressChanged(NodeId),
+    /// The view has accepted a peer's claim that this member is suspect.
+    Suspected(NodeId),
+    /// A peer claims that a connected member is down. The detector must check that.
+    DownClaimed(NodeId, PendingClaim),
+    /// A member is down. `was_down`: it already counted as down, without a verdict.
+    Down { id: NodeId, was_down: bool },
+    /// No grant admits this member any more.
+    Removed(NodeId),
+    /// This node may have to show another grant.
+    OwnAccessChanged,
+    /// The view now has all members.
+    ViewCompleted,
+
+    /// An output that waits for the effects before it.
+    Output(Output),
+}
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    config: Config,
+    me: NodeId,
+    now: Moment,
+    rng: ChaCha8Rng,
+    timers: Timers,
+    connections: Connections,
+    evidence: EvidenceLog,
+    effects: Vec<Effect>,
+    outputs: VecDeque<Output>,
+}
+
+/// Settings, time and connections.
+impl Context {
+    pub(crate) fn new(config: Config, me: NodeId, seed: u64, now: Moment) -> Self {
+        Context {
+            config,
+            me,
+            now,
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            timers: Timers::default(),
+            connections: Connections::default(),
+            evidence: EvidenceLog::default(),
+            effects: Vec::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The protocol period.
+    pub(crate) fn period(&self) -> Duration {
+        self.config.profile.period()
+    }
+
+    pub(crate) fn me(&self) -> NodeId {
+        self.me
+    }
+
+    /// The time of the current input.
+    pub(crate) fn now(&self) -> Moment {
+        self.now
+    }
+
+    pub(crate) fn set_now(&mut self, now: Moment) {
+        self.now = now;
+    }
+
+    pub(crate) fn connections(&self) -> &Connections {
+        &self.connections
+    }
+
+    pub(crate) fn connections_mut(&mut self) -> &mut Connections {
+        &mut self.connections
+    }
+
+    pub(crate) fn is_connected(&self, peer: &NodeId) -> bool {
+        self.connections.contains(peer)
+    }
+
+    /// The connected peers in id order, as a copy, so that the caller can send to them.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        self.connections.peers().collect()
+    }
+}
+
+/// Timers.
+impl Context {
+    pub(crate) fn set_timer(&mut self, timer: Timer, at: Moment) {
+        self.timers.set(timer, at);
+    }
+
+    /// Sets a timer, unless it expires earlier already.
+    pub(crate) fn set_timer_earlier(&mut self, timer: Timer, at: Moment) {
+        self.timers.set_earlier(timer, at);
+    }
+
+    /// Sets a timer, or cancels it if `at` is `None`.
+    pub(crate) fn update_timer(&mut self, timer: Timer, at: Option<Moment>) {
+        match at {
+            Some(at) => self.set_timer(timer, at),
+            None => self.cancel_timer(timer),
+        }
+    }
+
+    pub(crate) fn cancel_timer(&mut self, timer: Timer) {
+        self.timers.remove(&timer);
+    }
+
+    pub(crate) fn is_timer_set(&self, timer: Timer) -> bool {
+        self.timers.get(&timer).is_some()
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.timers.next_deadline()
+    }
+
+    pub(crate) fn pop_expired_timer(&mut self) -> Option<Timer> {
+        self.timers.pop_expired(self.now)
+    }
+}
+
+/// Random choices.
+impl Context {
+    pub(crate) fn nonce(&mut self) -> u64 {
+        self.rng.random()
+    }
+
+    /// A random time that is between `min` and `max` from now.
+    pub(crate) fn random_deadline(&mut self, min: Duration, max: Duration) -> Moment {
+        let (min, max) = (min.as_micros() as u64, max.as_micros() as u64);
+        self.now + Duration::from_micros(if min < max { self.rng.random_range(min..max) } else { min })
+    }
+
+    /// Up to `count` random elements of `ids`.
+    pub(crate) fn sample(&mut self, mut ids: Vec<NodeId>, count: usize) -> Vec<NodeId> {
+        let count = count.min(ids.len());
+        for at in 0..count {
+            let other = self.rng.random_range(at..ids.len());
+            ids.swap(at, other);
+        }
+        ids.truncate(count);
+        ids
+    }
+}
+
+/// Effects, outputs and the evidence log.
+impl Context {
+    pub(crate) fn effect(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    pub(crate) fn output(&mut self, output: Output) {
+        if self.effects.is_empty() {
+            self.outputs.push_back(output);
+        } else {
+            self.effects.push(Effect::Output(output));
+        }
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Sends a message if the peer is connected, and drops it otherwise.
+    pub(crate) fn send(&mut self, to: NodeId, lane: Lane, message: Message) {
+        if self.is_connected(&to) {
+            self.output(Output::Send { to, lane, message });
+        }
+    }
+
+    pub(crate) fn event(&mut self, event: Event) {
+        self.output(Output::Event(event));
+    }
+
+    pub(crate) fn refuse_frame(&mut self, from: NodeId, why: &'static str) {
+        self.event(Event::FrameRefused { from, why });
+    }
+
+    pub(crate) fn log_evidence(&mut self, id: NodeId, evidence: Evidence) {
+        self.evidence.add(self.now, id, evidence);
+    }
+
+    pub(crate) fn forget_evidence(&mut self, id: &NodeId) {
+        self.evidence.forget(id);
+    }
+
+    pub(crate) fn evidence(&self) -> &EvidenceLog {
+        &self.evidence
+    }
+}

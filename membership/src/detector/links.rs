@@ -1,0 +1,239 @@
+//! Measurements of the path to each peer: unanswered pings, round trips, arrivals and loss.
+
+use crate::context::Context;
+use crate::detector::estimate::{Arrivals, LossRate, RoundTrip};
+use crate::timers::Timer;
+use chinwag_base::{Moment, NodeId};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// Unanswered pings remembered per peer; the oldest is dropped first.
+const UNANSWERED_MAX: usize = 16;
+/// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
+const SEQUENCES: u64 = 128;
+
+#[derive(Debug, Default)]
+struct Link {
+    /// Arrival of the last frame.
+    last_heard: Option<Moment>,
+    /// Time at which an indirect probe last reached this peer.
+    last_confirmed: Option<Moment>,
+    /// Time at which a ping last timed out.
+    last_timeout: Option<Moment>,
+    /// Time at which we last sent this peer our belief about it, outside the regular pings.
+    last_belief_sent: Option<Moment>,
+    rtt: RoundTrip,
+    arrivals: Arrivals,
+    /// Sequence number of the last ping.
+    sequence: u64,
+    /// Pings without an ack: sequence and time, oldest first.
+    unanswered: VecDeque<(u64, Moment)>,
+    /// Whether its host refused the last dial: its process has ended.
+    is_refused: bool,
+}
+
+/// The measurements. Only the detector changes them; other parts read them.
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    links: BTreeMap<NodeId, Link>,
+    loss: LossRate,
+    /// Time of the first unanswered ping since the last frame from any peer.
+    silent_since: Option<Moment>,
+    /// End of the last local stall or outage.
+    last_reset: Option<Moment>,
+}
+
+/// Changes.
+impl Links {
+    /// Notes that a ping is being sent. Returns its sequence number.
+    pub(super) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
+        cx.set_timer_earlier(Timer::PingTimeout(to), cx.now() + self.rto(cx, &to));
+        self.silent_since.get_or_insert(cx.now());
+        let link = self.links.entry(to).or_default();
+        link.sequence = (link.sequence + 1) % SEQUENCES;
+        if link.unanswered.len() == UNANSWERED_MAX {
+            link.unanswered.pop_front();
+        }
+        link.unanswered.push_back((link.sequence, cx.now()));
+        link.sequence
+    }
+
+    /// Takes a round-trip sample if the ack was in time, and counts older pings as lost.
+    pub(super) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64) {
+        let (now, rto) = (cx.now(), self.rto(cx, &from));
+        let Some(link) = self.links.get_mut(&from) else { return };
+        let Some(at) = link.unanswered.iter().position(|(s, _)| *s == sequence) else { return };
+        let rtt = now.since(link.unanswered[at].1);
+        if rtt <= rto {
+            link.rtt.sample(rtt);
+        } else {
+            link.rtt.back_off();
+        }
+        // A lane keeps the order of frames, so older pings that are overdue were lost.
+        let lost = link.unanswered.drain(..=at).filter(|(_, sent)| now.since(*sent) > rto * 2).count();
+        let lost = lost - usize::from(rtt > rto * 2);
+        let next_timeout = link.unanswered.front().map(|(_, oldest)| (*oldest + rto).max(now));
+        cx.update_timer(Timer::PingTimeout(from), next_timeout);
+        (0..lost).for_each(|_| self.loss.sample(true));
+        self.loss.sample(false);
+    }
+
+    /// Handles the ping timer. If a ping has timed out since the last sign of life, returns when it was sent.
+    pub(super) fn on_ping_timeout(&mut self, cx: &mut Context, peer: NodeId) -> Option<Moment> {
+        let rto = self.rto(cx, &peer);
+        let link = self.links.get_mut(&peer)?;
+        // `None` sorts before any time. A ping that an indirect probe has made up for isn't investigated again.
+        // Otherwise a link that is cut one way would be investigated constantly, until a prober's own ping is late.
+        let alive = link.last_heard.max(link.last_confirmed);
+        let &(_, first) = link.unanswered.iter().find(|(_, sent)| alive < Some(*sent))?;
+        if cx.now() < first + rto {
+            cx.set_timer(Timer::PingTimeout(peer), first + rto);
+            return None;
+        }
+        link.last_timeout = Some(cx.now());
+        Some(first)
+    }
+
+    pub(super) fn on_frame(&mut self, now: Moment, peer: &NodeId) {
+        self.silent_since = None;
+        if let Some(link) = self.links.get_mut(peer) {
+            link.last_heard = Some(now);
+            link.arrivals.sample(now);
+        }
+    }
+
+    /// Notes that an indirect probe has reached a peer. Its overdue pings then count as lost.
+    pub(super) fn on_confirmed(&mut self, cx: &Context, peer: NodeId) {
+        self.links.entry(peer).or_default().last_confirmed = Some(cx.now());
+        let lost = self.drop_pings_older_than(cx, &peer, self.rto(cx, &peer) * 4);
+        (0..lost).for_each(|_| self.loss.sample(true));
+    }
+
+    /// Whether a timeout has passed since this was last true for the peer.
+    pub(super) fn may_send_belief(&mut self, cx: &Context, to: NodeId) -> bool {
+        let rto = self.rto(cx, &to);
+        let last = &mut self.links.entry(to).or_default().last_belief_sent;
+        let is_due = last.is_none_or(|last| cx.now().since(last) >= rto);
+        if is_due {
+            *last = Some(cx.now());
+        }
+        is_due
+    }
+
+    pub(super) fn on_connected(&mut self, peer: NodeId) {
+        let link = self.links.entry(peer).or_default();
+        link.unanswered.clear();
+        (link.is_refused, link.last_belief_sent) = (false, None);
+    }
+
+    pub(super) fn set_refused(&mut self, peer: NodeId, is_refused: bool) {
+        self.links.entry(peer).or_default().is_refused = is_refused;
+    }
+
+    pub(super) fn forget_pings(&mut self, peer: &NodeId) {
+        if let Some(link) = self.links.get_mut(peer) {
+            link.unanswered.clear();
+        }
+    }
+
+    pub(super) fn forget_overdue_pings(&mut self, cx: &Context, peer: &NodeId) {
+        self.drop_pings_older_than(cx, peer, self.rto(cx, peer));
+    }
+
+    /// Returns the number of dropped pings.
+    fn drop_pings_older_than(&mut self, cx: &Context, peer: &NodeId, age: Duration) -> usize {
+        let Some(link) = self.links.get_mut(peer) else { return 0 };
+        let before = link.unanswered.len();
+        link.unanswered.retain(|(_, sent)| cx.now().since(*sent) <= age);
+        before - link.unanswered.len()
+    }
+
+    /// Forgets all unanswered pings, after a local stall or outage.
+    pub(super) fn reset_pings(&mut self, cx: &mut Context) {
+        (self.last_reset, self.silent_since) = (Some(cx.now()), None);
+        for (id, link) in &mut self.links {
+            link.unanswered.clear();
+            cx.cancel_timer(Timer::PingTimeout(*id));
+        }
+    }
+
+    pub(super) fn remove(&mut self, peer: &NodeId) {
+        self.links.remove(peer);
+    }
+}
+
+/// Queries.
+impl Links {
+    /// The timeout of a ping to this peer.
+    pub(crate) fn rto(&self, cx: &Context, peer: &NodeId) -> Duration {
+        let initial = cx.config().profile.rto_initial();
+        self.links.get(peer).map_or(initial, |link| link.rtt.rto(initial))
+    }
+
+    /// The smoothed round-trip time to a peer.
+    pub(crate) fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
+        self.links.get(peer)?.rtt.smoothed()
+    }
+
+    /// Measured probability that a ping to a live peer fails, counting both directions.
+    pub(crate) fn loss(&self) -> f64 {
+        self.loss.get()
+    }
+
+    /// Arrival of the last frame from a peer.
+    pub(crate) fn last_heard(&self, peer: &NodeId) -> Option<Moment> {
+        self.links.get(peer)?.last_heard
+    }
+
+    /// All peers that were heard, with the arrival of their last frame.
+    pub(super) fn all_heard(&self) -> impl Iterator<Item = (&NodeId, Moment)> {
+        self.links.iter().filter_map(|(id, link)| Some((id, link.last_heard?)))
+    }
+
+    /// Whether a ping to this peer has timed out, and no frame has arrived since.
+    pub(crate) fn is_overdue(&self, peer: &NodeId) -> bool {
+        self.overdue_since(peer).is_some()
+    }
+
+    /// Time of the last timeout of a ping, if no frame has arrived since.
+    pub(super) fn overdue_since(&self, peer: &NodeId) -> Option<Moment> {
+        self.links.get(peer).and_then(|link| link.last_timeout.filter(|at| Some(*at) > link.last_heard))
+    }
+
+    /// Whether a peer has answered the ping that was sent at this time. Other frames may have been in flight for longer.
+    pub(super) fn has_acked(&self, peer: &NodeId, sent_at: Moment) -> bool {
+        self.links.get(peer).is_some_and(|link| {
+            link.last_heard > Some(sent_at) && link.unanswered.iter().all(|(_, sent)| *sent > sent_at)
+        })
+    }
+
+    /// Whether the peer's host refused the last dial: its process has ended.
+    pub(super) fn is_refused(&self, peer: &NodeId) -> bool {
+        self.links.get(peer).is_some_and(|link| link.is_refused)
+    }
+
+    /// Phi of a peer's current silence, by the arrival history of its frames.
+    pub(super) fn arrival_phi(&self, cx: &Context, now: Moment, peer: &NodeId) -> f64 {
+        self.links.get(peer).map_or(0.0, |link| link.arrivals.phi(now, cx.config().profile.stall_floor()))
+    }
+
+    /// The time for which no peer at all has answered our pings.
+    pub(super) fn total_silence(&self, now: Moment) -> Duration {
+        self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Whether a recent local stall or outage makes missing acks inconclusive.
+    pub(crate) fn are_inconclusive(&self, cx: &Context) -> bool {
+        self.were_reset_within(cx, cx.config().profile.rto_initial())
+    }
+
+    /// Whether a local stall or outage has ended within this time.
+    pub(super) fn were_reset_within(&self, cx: &Context, time: Duration) -> bool {
+        self.last_reset.is_some_and(|at| cx.now().since(at) < time)
+    }
+
+    #[cfg(test)]
+    pub(super) fn unanswered_pings(&self, peer: &NodeId) -> usize {
+        self.links[peer].unanswered.len()
+    }
+}

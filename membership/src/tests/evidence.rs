@@ -1,0 +1,76 @@
+//! The evidence log explains verdicts, local stalls and outages.
+
+use crate::tests::network::{Network, World, s};
+use crate::{Evidence, Found, Profile, State};
+
+fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
+    let about = network.id(about);
+    network.membership(n).evidence(&about).map(|entry| &entry.evidence).collect()
+}
+
+#[test]
+fn a_verdict_can_be_explained() {
+    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
+    network.vanish(2);
+    network.run(s(15));
+    let mut convicted = 0;
+    for n in [0, 1, 3, 4] {
+        let me = network.id(n);
+        let all = of(&network, n, 2);
+        let accused = |wanted: State| {
+            all.iter().position(|e| matches!(e, Evidence::Accused { state, .. } if *state == wanted))
+        };
+        let down = accused(State::Down).unwrap_or_else(|| panic!("{n}: {all:?}"));
+        assert!(accused(State::Suspect).is_some_and(|suspect| suspect < down), "{n}: {all:?}");
+        // A member that reached the verdict itself has asked three verifiers and received their NACKs.
+        if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
+            convicted += 1;
+            let nacks = |e: &&&Evidence| matches!(e, Evidence::Found { found: Found::Silent, .. });
+            assert!(all[..down].iter().filter(nacks).count() >= 3, "{n}: {all:?}");
+            assert!(all[..down].iter().any(|e| matches!(e, Evidence::Unanswered { .. })), "{all:?}");
+            assert!(all[..down].iter().any(|e| matches!(e, Evidence::Asked(_))), "{all:?}");
+        }
+    }
+    assert!(convicted > 0);
+    network.restart(2, 2);
+    network.run(s(40));
+    for n in [0, 1, 3, 4] {
+        let back = |e: &&&Evidence| matches!(e, Evidence::Alive(_));
+        assert!(of(&network, n, 2).iter().rev().take(4).any(|e| back(&e)), "{:?}", of(&network, n, 2));
+    }
+}
+
+#[test]
+fn a_failed_link_and_a_stall_are_told_apart() {
+    let mut cut = Network::grown(Profile::Lan, 1, 3, s(10));
+    cut.part(&[0], &[1, 2]);
+    cut.run(s(8));
+    cut.cut.clear();
+    cut.run(s(8));
+    let mut paused = Network::grown(Profile::Lan, 1, 3, s(10));
+    paused.vanish(2);
+    paused.run(s(2));
+    paused.pause(0);
+    paused.run(s(4));
+    paused.resume(0);
+    paused.run(s(1));
+    for (network, reason, other) in
+        [(&cut, Evidence::Offline, Evidence::Voided), (&paused, Evidence::Voided, Evidence::Offline)]
+    {
+        let all: Vec<&Evidence> = [1, 2].iter().flat_map(|&about| of(network, 0, about)).collect();
+        assert!(all.contains(&&reason) && !all.contains(&&other), "{all:?}");
+    }
+}
+
+#[test]
+fn silence_and_its_end_can_be_explained() {
+    let mut network = Network::grown(Profile::Lan, 1, 2, s(10));
+    network.pause(1);
+    network.run(s(60));
+    let given_up = |e: &Evidence| matches!(e, Evidence::GivenUp { silent } if *silent >= s(30));
+    assert!(of(&network, 0, 1).into_iter().any(given_up), "{:?}", of(&network, 0, 1));
+    network.resume(1);
+    network.run(s(5));
+    let end = of(&network, 0, 1).last().copied();
+    assert!(matches!(end, Some(Evidence::Answered | Evidence::Alive(_))), "{:?}", of(&network, 0, 1));
+}

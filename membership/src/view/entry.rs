@@ -1,0 +1,186 @@
+//! One member's entry in the view.
+
+use crate::detector::estimate::STALL_MEAN_MAX;
+use crate::message::{Claim, Update, Verdict};
+use crate::view::record::Record;
+use crate::view::version::{State, Version};
+use chinwag_base::{Address, Digest, Moment, Name, NodeId, Role};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The reason why this node counts a member as down without a verdict. This belief is not gossiped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unverified {
+    /// The member is silent, and too few indirect probers exist.
+    Silent,
+    /// The member is known only from disk, or from a peer that doesn't know it to be alive.
+    NotYetHeard,
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    record: Arc<Record>,
+    /// Derived from the access list and the wall clock.
+    role: Role,
+    /// Our belief, which is gossiped.
+    version: Version,
+    unverified: Option<Unverified>,
+    /// Time of the last change while the member was online, or else of the entry's creation.
+    since: Moment,
+    /// Time that the member had been offline when the entry was created.
+    offline_before: Duration,
+    /// The accuser, and its phi.
+    accuser: Option<Box<(NodeId, f64)>>,
+    /// Digest of id, generation and incarnation. The state is left out, because suspicions are temporary.
+    incarnation_digest: Digest,
+}
+
+/// Changes. Only the view has mutable access to an entry, and updates its derived state.
+impl Entry {
+    /// An entry for a verified record. `offline_for` is `None` if the record is a sign of life.
+    pub(super) fn new(record: Arc<Record>, role: Role, offline_for: Option<Duration>, now: Moment) -> Self {
+        let version = record.version();
+        let mut bytes = [0; 48];
+        bytes[..32].copy_from_slice(record.id().as_bytes());
+        bytes[32..40].copy_from_slice(&version.generation.get().to_be_bytes());
+        bytes[40..].copy_from_slice(&version.incarnation.get().to_be_bytes());
+        let is_unheard = offline_for.is_some() && version.state.is_present();
+        Entry {
+            record,
+            role,
+            version,
+            unverified: is_unheard.then_some(Unverified::NotYetHeard),
+            since: now,
+            offline_before: offline_for.unwrap_or_default(),
+            accuser: None,
+            incarnation_digest: Digest::of("member", &bytes),
+        }
+    }
+
+    pub(super) fn set_role(&mut self, role: Role) {
+        self.role = role;
+    }
+
+    pub(super) fn accuse(&mut self, state: State, by: NodeId, phi: f64, now: Moment) {
+        self.restart_offline_time(now);
+        self.version.state = state;
+        self.accuser = Some(Box::new((by, phi)));
+        if state == State::Down {
+            self.unverified = None;
+        }
+    }
+
+    pub(super) fn set_unverified(&mut self, unverified: Option<Unverified>, now: Moment) {
+        self.restart_offline_time(now);
+        self.unverified = unverified;
+    }
+
+    fn restart_offline_time(&mut self, now: Moment) {
+        if self.is_online() {
+            (self.since, self.offline_before) = (now, Duration::ZERO);
+        }
+    }
+}
+
+/// Queries.
+impl Entry {
+    /// The member's newest record.
+    pub(crate) fn record(&self) -> &Arc<Record> {
+        &self.record
+    }
+
+    pub(crate) fn name(&self) -> &Name {
+        &self.record.statement().name
+    }
+
+    pub(crate) fn addresses(&self) -> &[Address] {
+        &self.record.statement().addresses
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    pub(crate) fn version(&self) -> Version {
+        self.version
+    }
+
+    pub(crate) fn state(&self) -> State {
+        self.version.state
+    }
+
+    pub(crate) fn unverified(&self) -> Option<Unverified> {
+        self.unverified
+    }
+
+    pub(crate) fn is_not_yet_heard(&self) -> bool {
+        self.unverified == Some(Unverified::NotYetHeard)
+    }
+
+    /// Time of the last change while the member was online.
+    pub(crate) fn since(&self) -> Moment {
+        self.since
+    }
+
+    /// The accuser, and its phi.
+    pub(crate) fn accuser(&self) -> Option<(NodeId, f64)> {
+        self.accuser.as_deref().copied()
+    }
+
+    /// Whether the member takes part in the protocol: it is observed, and asked for indirect probes.
+    pub(crate) fn is_online(&self) -> bool {
+        self.version.state.is_present() && self.unverified.is_none()
+    }
+
+    /// Whether the member is offline without having announced a shutdown.
+    pub(crate) fn is_down(&self) -> bool {
+        self.version.state == State::Down || self.version.state.is_present() && self.unverified.is_some()
+    }
+
+    /// Whether this node gossips that the member is online.
+    fn is_gossiped_online(&self) -> bool {
+        self.version.state.is_present() && !self.is_not_yet_heard()
+    }
+
+    /// The time for which the member has been offline; `None` if it is online.
+    pub(crate) fn offline_for(&self, now: Moment) -> Option<Duration> {
+        (!self.is_online()).then(|| self.offline_before.saturating_add(now.since(self.since)))
+    }
+
+    /// The entry's term in the view's digest. It depends on whether the member is online.
+    pub(super) fn digest(&self) -> Digest {
+        let digest = self.incarnation_digest;
+        if self.is_gossiped_online() { digest } else { Digest::of("offline member", &digest.to_bytes()) }
+    }
+
+    /// The mean stall that the member advertises, at least `floor`.
+    pub(super) fn stall_mean(&self, floor: Duration) -> Duration {
+        Duration::from_millis(u64::from(self.record.statement().stall_mean_ms)).clamp(floor, STALL_MEAN_MAX)
+    }
+
+    /// The accusation of this member, if any.
+    pub(crate) fn claim(&self) -> Option<Claim> {
+        let verdict = match self.version.state {
+            State::Suspect => Verdict::Suspect,
+            State::Down => Verdict::Down,
+            State::Alive | State::Stopped => return None,
+        };
+        let (by, phi) = self.accuser()?;
+        Some(self.claim_with(verdict, by, phi))
+    }
+
+    /// A claim about the member's known incarnation.
+    pub(crate) fn claim_with(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
+        let Version { generation, incarnation, .. } = self.version;
+        Claim { id: self.record.id(), generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 }
+    }
+
+    /// The updates that a peer needs to adopt our belief about the member.
+    pub(crate) fn updates(&self) -> Vec<Update> {
+        let kind =
+            if self.is_down() && !self.is_gossiped_online() { Update::Offline } else { Update::Record };
+        let mut updates = vec![kind(self.record.clone())];
+        updates.extend(self.claim().map(Update::Claim));
+        updates
+    }
+}

@@ -1,0 +1,60 @@
+//! The topology: the online members that this node dials.
+//!
+//! Up to [`Config::mesh_max`](crate::Config::mesh_max) members form a full mesh, where an update is one hop from every
+//! member. Beyond that, a full mesh would cost each daemon hundreds of connections, growing with the square of the
+//! overlay. A member then dials only its K subjects and one more *neighbour* on some of the rings. Its observers and
+//! the members that have it as a neighbour dial it, which gives about 2K + 2·[`NEIGHBOURS`] connections. The rings are
+//! independent random permutations, and a union of random cycles is an expander: an update crosses it in a few hops.
+//! (HyParView, Leitão, Pereira, Rodrigues 2007, keeps small active views for the same reason and shuffles them; here
+//! they follow from the rings, so members with equal views agree on them.)
+
+use crate::view::rings::Rings;
+use chinwag_base::NodeId;
+use std::collections::BTreeSet;
+
+/// Neighbours dialled in a partial mesh besides the subjects, so that updates have paths that don't depend on the
+/// failure detector.
+const NEIGHBOURS: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) enum Topology {
+    #[default]
+    FullMesh,
+    PartialMesh {
+        subjects: BTreeSet<NodeId>,
+        neighbours: BTreeSet<NodeId>,
+    },
+}
+
+impl Topology {
+    /// Follows a change of the rings, and returns the new neighbours. The thresholds for leaving and returning to a
+    /// full mesh differ, so that a single member that joins and leaves doesn't cause mass dialling.
+    pub(super) fn update(&mut self, rings: &Rings, mesh_max: usize) -> Vec<NodeId> {
+        let (threshold, before) = match std::mem::take(self) {
+            Topology::FullMesh => (mesh_max + mesh_max / 8, BTreeSet::new()),
+            Topology::PartialMesh { neighbours, .. } => (mesh_max, neighbours),
+        };
+        if rings.len() <= threshold {
+            return Vec::new();
+        }
+        let subjects = rings.subjects();
+        let neighbours = rings.neighbours(NEIGHBOURS, &subjects);
+        let new = neighbours.difference(&before).copied().collect();
+        *self = Topology::PartialMesh { subjects, neighbours };
+        new
+    }
+
+    pub(super) fn is_partial(&self) -> bool {
+        matches!(self, Topology::PartialMesh { .. })
+    }
+
+    /// Whether this node keeps a connection to an online member.
+    pub(super) fn includes(&self, id: &NodeId) -> bool {
+        match self {
+            Topology::FullMesh => true,
+            Topology::PartialMesh { subjects, neighbours } => {
+                subjects.contains(id) || neighbours.contains(id)
+            }
+        }
+    }
+}
