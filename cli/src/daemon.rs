@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 pub(crate) use chinwag_daemon::config::parse_invite;
 pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
-pub(crate) use chinwag_daemon::doctor::check_home;
+pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, kept_events, line};
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
@@ -38,8 +38,8 @@ pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
 
 /// Examines a data directory, and what this process may use of the machine, without a daemon.
 pub(crate) fn examine(data: &Path) -> Vec<Finding> {
-    let mut findings = chinwag_daemon::doctor::examine_home(data);
-    findings.extend(chinwag_daemon::doctor::examine_machine());
+    let mut findings = chinwag_daemon::doctor::examine_data_dir(data);
+    findings.extend(chinwag_daemon::doctor::examine_limits());
     findings
 }
 

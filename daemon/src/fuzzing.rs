@@ -11,7 +11,7 @@ use chinwag_base::{Address, NodeId, OverlayId};
 use chinwag_membership::Record;
 use std::path::Path;
 
-pub use crate::doctor::quic::is_answer as quic_answer;
+pub use crate::doctor::quic::is_version_negotiation as quic_answer;
 pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
 pub use crate::store::data_dir::Credentials;

@@ -37,11 +37,11 @@ impl CheckArgs {
         };
         match (client, &self.data) {
             (Some(client), _) => client.check(&CheckQuery { blobs: self.blobs }).await,
-            (None, Some(data)) => daemon::check_home(data, self.blobs),
+            (None, Some(data)) => daemon::check_data_dir(data, self.blobs),
             (None, None) => {
                 let data = daemon::default_dir()?;
                 if data.is_dir() {
-                    return daemon::check_home(&data, self.blobs);
+                    return daemon::check_data_dir(&data, self.blobs);
                 }
                 let none = "no chinwagd is running for this user, and there is no data directory";
                 Err(Failure::new(Kind::Unreachable, none)

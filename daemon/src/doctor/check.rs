@@ -8,37 +8,37 @@ use crate::store::state::{self, Examined};
 use chinwag_api::{Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind, Verdict};
 use std::path::Path;
 
-/// Damaged rows and faults that are named; more would hide the rest.
+/// Damaged rows or faults that one finding lists.
 const NAMED_MAX: usize = 4;
 
-const RESTART: &str =
+const RESTART_HINT: &str =
     "chinwag restart: a start sets damaged rows aside, and other members send their content again";
-const REPORT: &str =
+const REPORT_HINT: &str =
     "copy the data directory, and report this: the cause is a bug of chinwag or bad memory in this machine";
-const START_OVER: &str = "if other members have all writes (chinwag members: BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
+const RESYNC_HINT: &str = "if other members have all writes (chinwag members: BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
 
 /// Checks the store in the data directory `dir`, on which no daemon runs. Nothing is changed.
 ///
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
-pub fn check_home(dir: &Path, blobs: bool) -> Result<Check, Failure> {
+pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
     crate::store::data_dir::check_utf8(dir)?;
     if !dir.is_dir() {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("name another one: --data DIR"));
     }
     let examined = state::examine(&DataDir::read_only(dir).store_path())?;
-    let kept = dht::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
+    let dht = dht::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
     let live = Finding::unknown("live", "no daemon runs on it, so there is no memory to compare it with");
     Ok(match examined {
         None => {
             let mut findings =
                 vec![Finding::unknown("store", "it does not exist yet; the first start creates it")];
-            findings.extend(kept.as_ref().map(of_records));
-            let records = kept.and_then(Result::ok).map(|examined| examined.counts);
+            findings.extend(dht.as_ref().map(records_finding));
+            let records = dht.and_then(Result::ok).map(|examined| examined.counts);
             Check::new(None, dir.to_owned(), None, records, findings)
         }
-        Some(examined) => report(None, dir, examined, kept, live),
+        Some(examined) => report(None, dir, examined, dht, live),
     })
 }
 
@@ -56,44 +56,58 @@ pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Fai
     let task = tokio::task::spawn_blocking(move || {
         // The check keeps running if the client disconnects, so it must keep the lock too.
         let _guard = guard;
-        Ok(check_running(name, &dir, snapshot.examine(&path)?, records.examine(query.blobs), live))
+        Ok(report_running(name, &dir, snapshot.examine(&path)?, records.examine(query.blobs), live))
     });
     task.await.map_err(|e| Failure::new(Kind::Internal, "the check task panicked").because(e.to_string()))?
 }
 
 /// Builds the report for a running daemon. `examined` and `live` describe the same commit.
-fn check_running(name: String, dir: &Path, examined: Examined, kept: Kept, live: ReplicaSummary) -> Check {
+fn report_running(
+    name: String,
+    dir: &Path,
+    examined: Examined,
+    dht: RecordsResult,
+    live: ReplicaSummary,
+) -> Check {
     let finding = compare(&examined, live);
-    report(Some(name), dir, examined, Some(kept), finding)
+    report(Some(name), dir, examined, Some(dht), finding)
 }
 
-/// The records, or why they cannot be read.
-type Kept = Result<ExaminedRecords, String>;
+/// The examined DHT records, or the error of reading them.
+type RecordsResult = Result<ExaminedRecords, String>;
 
-fn report(name: Option<String>, dir: &Path, examined: Examined, kept: Option<Kept>, live: Finding) -> Check {
+fn report(
+    name: Option<String>,
+    dir: &Path,
+    examined: Examined,
+    dht: Option<RecordsResult>,
+    live: Finding,
+) -> Check {
     let mut findings = vec![rows(&examined), log(&examined), cells(&examined)];
     findings.extend(unrepaired(&examined));
     findings.push(live);
-    findings.extend(kept.as_ref().map(of_records));
+    findings.extend(dht.as_ref().map(records_finding));
     findings.extend(damaged_snapshots(dir));
-    let records = kept.and_then(Result::ok).map(|examined| examined.counts);
+    let records = dht.and_then(Result::ok).map(|examined| examined.counts);
     Check::new(name, dir.to_owned(), Some(examined.counts), records, findings)
 }
 
-/// Other owners have the same records, and send again what is damaged here.
-fn of_records(kept: &Kept) -> Finding {
-    const AGAIN: &str =
+/// Damaged records are recoverable, because the other owners have copies.
+fn records_finding(dht: &RecordsResult) -> Finding {
+    const REFETCH_HINT: &str =
         "chinwag restart: a start sets damaged rows aside, and the other owners send the records again";
-    match kept {
-        Err(why) => Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), AGAIN)
-            .hint("if that does not help: stop the daemon, rename records.redb, start it"),
+    match dht {
+        Err(why) => {
+            Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), REFETCH_HINT)
+                .hint("if that does not help: stop the daemon, rename records.redb, start it")
+        }
         Ok(examined) if !examined.bad.is_empty() => {
             let message = format!(
                 "{} of the DHT damaged: {}",
-                n(examined.counts.damaged, "record"),
-                some(&examined.bad, 0)
+                plural(examined.counts.damaged, "record"),
+                list_first(&examined.bad, 0)
             );
-            Finding::bad("records", message, AGAIN)
+            Finding::bad("records", message, REFETCH_HINT)
         }
         Ok(ExaminedRecords { counts: CheckedRecords { rows, blobs, blobs_read, .. }, .. }) => {
             let read = match (blobs, blobs_read) {
@@ -103,7 +117,7 @@ fn of_records(kept: &Kept) -> Finding {
             };
             Finding::good(
                 "records",
-                format!("{} of the DHT, including {}{read}", n(*rows, "record"), n(*blobs, "blob")),
+                format!("{} of the DHT, including {}{read}", plural(*rows, "record"), plural(*blobs, "blob")),
             )
         }
     }
@@ -113,23 +127,27 @@ fn damaged_snapshots(dir: &Path) -> Option<Finding> {
     let damaged: Vec<String> = match snapshots::list(dir) {
         Err(error) => vec![error.to_string()],
         Ok(all) => {
-            let errors = all.iter().filter_map(|one| Some((one.path.display(), one.verify().err()?)));
+            let errors =
+                all.iter().filter_map(|snapshot| Some((snapshot.path.display(), snapshot.verify().err()?)));
             // The daemon may remove an old snapshot meanwhile.
             let errors = errors.filter(|(_, error)| error.kind() != std::io::ErrorKind::NotFound);
             errors.map(|(path, error)| format!("{path}: {error}")).collect()
         }
     };
     (!damaged.is_empty()).then(|| {
-        let message =
-            format!("{} can't be restored: {}", n(damaged.len() as u64, "snapshot"), some(&damaged, 0));
+        let message = format!(
+            "{} can't be restored: {}",
+            plural(damaged.len() as u64, "snapshot"),
+            list_first(&damaged, 0)
+        );
         Finding::bad("snapshots", message, "chinwag snapshots --take, and move the damaged files elsewhere")
     })
 }
 
-/// The first few, and how many more there are.
-fn some(words: &[String], more: usize) -> String {
-    let shown = words.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join("; ");
-    match words.len().saturating_sub(NAMED_MAX) + more {
+/// Joins the first few items, and counts the others plus `more`.
+fn list_first(items: &[String], more: usize) -> String {
+    let shown = items.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join("; ");
+    match items.len().saturating_sub(NAMED_MAX) + more {
         0 => shown,
         more => format!("{shown}; and {more} more"),
     }
@@ -139,10 +157,11 @@ fn rows(examined: &Examined) -> Finding {
     let rows = &examined.counts;
     let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
     if examined.bad.is_empty() {
-        return Finding::good("rows", format!("{} readable, with the right checksums", n(all, "row")));
+        return Finding::good("rows", format!("{} readable, with the right checksums", plural(all, "row")));
     }
-    let message = format!("{} of {all} rows are damaged: {}", examined.bad.len(), some(&examined.bad, 0));
-    Finding::bad("rows", message, RESTART)
+    let message =
+        format!("{} of {all} rows are damaged: {}", examined.bad.len(), list_first(&examined.bad, 0));
+    Finding::bad("rows", message, RESTART_HINT)
 }
 
 fn log(examined: &Examined) -> Finding {
@@ -158,32 +177,34 @@ fn log(examined: &Examined) -> Finding {
         let CheckedStore { log_rows: rows, position, .. } = examined.counts;
         return Finding::good("log", format!("no rows are missing: {rows} up to position {position}"));
     }
-    Finding::bad("log", format!("rows are missing at position {}", some(&gaps, 0)), START_OVER)
+    Finding::bad("log", format!("rows are missing at position {}", list_first(&gaps, 0)), RESYNC_HINT)
 }
 
 fn cells(examined: &Examined) -> Finding {
     let audit = &examined.audit;
     let faults: Vec<String> = audit.faults.iter().map(ToString::to_string).collect();
     if !faults.is_empty() {
-        return Finding::bad("cells", some(&faults, audit.more), REPORT).hint(START_OVER);
+        return Finding::bad("cells", list_first(&faults, audit.more), REPORT_HINT).hint(RESYNC_HINT);
     }
     if examined.checkpoint_agrees == Some(false) && examined.bad.is_empty() {
         let message = "the cells do not match the digest in the checkpoint";
-        return Finding::bad("cells", message, START_OVER).hint(REPORT);
+        return Finding::bad("cells", message, RESYNC_HINT).hint(REPORT_HINT);
     }
     let CheckedStore { cells, keys, notes, .. } = examined.counts;
-    let counts = format!("{} with {} and {}", n(cells, "cell"), n(keys, "key"), n(notes, "note"));
+    let counts =
+        format!("{} with {} and {}", plural(cells, "cell"), plural(keys, "key"), plural(notes, "note"));
     Finding::good("cells", format!("{counts} match the clock, the log and the digests"))
 }
 
-fn n(n: u64, noun: &str) -> String {
+fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
 fn unrepaired(examined: &Examined) -> Option<Finding> {
     let unrepaired = examined.counts.unrepaired;
     (unrepaired > 0).then(|| {
-        let message = format!("{} waiting to be repaired by another member", n(unrepaired, "damaged cell"));
+        let message =
+            format!("{} waiting to be repaired by another member", plural(unrepaired, "damaged cell"));
         Finding::warning(
             "repair",
             message,
@@ -192,7 +213,7 @@ fn unrepaired(examined: &Examined) -> Option<Finding> {
     })
 }
 
-/// The disk and the memory, at one commit.
+/// Compares the store with the replica in memory, at the same commit.
 fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
     let (live_digest, live_clock) = (live.state, live.clock);
@@ -200,7 +221,7 @@ fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
     if (position, keys, digest, clock_digest) == (live.position, live_keys, live_digest, live_clock) {
         return Finding::good("live", format!("the daemon has the same state: digest {digest:#}"));
     }
-    // What is damaged on the disk is intact in memory, and is a finding already.
+    // The damaged rows explain the difference, and have their own finding.
     if !examined.bad.is_empty() {
         let message = "the daemon still has in memory what is damaged on the disk, until it stops";
         return Finding::new("live", Verdict::Warning, message).hint(
@@ -210,11 +231,11 @@ fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
     let message = format!(
         "the daemon and its disk differ: position {} and {position}, {} and {}, digest {live_digest:#} and {digest:#}, clock {live_clock:#} and {clock_digest:#}",
         live.position,
-        n(live_keys, "key"),
-        n(keys, "key"),
+        plural(live_keys, "key"),
+        plural(keys, "key"),
     );
     Finding::bad("live", message, "save the data: chinwag export > FILE, and then chinwag restart")
-        .hint(REPORT)
+        .hint(REPORT_HINT)
 }
 
 #[cfg(test)]
@@ -223,7 +244,7 @@ mod tests {
     use chinwag_base::Digest;
     use chinwag_crdt::{Audit, Fault};
 
-    fn well() -> Examined {
+    fn healthy_store() -> Examined {
         Examined { counts: CheckedStore { position: 3, keys: 1, ..Default::default() }, ..Default::default() }
     }
 
@@ -233,19 +254,19 @@ mod tests {
 
     fn check(examined: Examined, live: ReplicaSummary) -> (bool, Vec<(String, Verdict)>) {
         let check =
-            check_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
+            report_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
         assert!(check.findings.iter().all(|f| !f.verdict.needs_action() || !f.tries.is_empty()));
         (check.healthy, check.findings.into_iter().map(|f| (f.check, f.verdict)).collect())
     }
 
-    fn of(name: &str, verdict: Verdict) -> (String, Verdict) {
+    fn finding(name: &str, verdict: Verdict) -> (String, Verdict) {
         (name.to_owned(), verdict)
     }
 
     #[test]
     fn a_store_that_matches_is_healthy() {
-        let good = ["rows", "log", "cells", "live", "records"].map(|check| of(check, Verdict::Good));
-        assert_eq!(check(well(), live()), (true, good.to_vec()));
+        let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, Verdict::Good));
+        assert_eq!(check(healthy_store(), live()), (true, good.to_vec()));
     }
 
     #[test]
@@ -254,41 +275,57 @@ mod tests {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
         };
-        bad(Examined { bad: vec!["k: wrong".into()], ..well() }, live(), of("rows", Verdict::Bad));
-        bad(Examined { gaps: vec![2..=2], ..well() }, live(), of("log", Verdict::Bad));
-        let counts = CheckedStore { unrepaired: 1, ..well().counts };
-        bad(Examined { counts, ..well() }, live(), of("repair", Verdict::Warning));
-        bad(Examined { checkpoint_agrees: Some(false), ..well() }, live(), of("cells", Verdict::Bad));
-        let audit = Audit { faults: vec![Fault::Clock], ..well().audit };
-        bad(Examined { audit, ..well() }, live(), of("cells", Verdict::Bad));
-        bad(well(), ReplicaSummary { position: 4, ..live() }, of("live", Verdict::Bad));
-        bad(well(), ReplicaSummary { keys: 2, ..live() }, of("live", Verdict::Bad));
-        bad(well(), ReplicaSummary { state: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
-        bad(well(), ReplicaSummary { clock: Digest::of("test", b""), ..live() }, of("live", Verdict::Bad));
+        bad(
+            Examined { bad: vec!["k: wrong".into()], ..healthy_store() },
+            live(),
+            finding("rows", Verdict::Bad),
+        );
+        bad(Examined { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", Verdict::Bad));
+        let counts = CheckedStore { unrepaired: 1, ..healthy_store().counts };
+        bad(Examined { counts, ..healthy_store() }, live(), finding("repair", Verdict::Warning));
+        bad(
+            Examined { checkpoint_agrees: Some(false), ..healthy_store() },
+            live(),
+            finding("cells", Verdict::Bad),
+        );
+        let audit = Audit { faults: vec![Fault::Clock], ..healthy_store().audit };
+        bad(Examined { audit, ..healthy_store() }, live(), finding("cells", Verdict::Bad));
+        bad(healthy_store(), ReplicaSummary { position: 4, ..live() }, finding("live", Verdict::Bad));
+        bad(healthy_store(), ReplicaSummary { keys: 2, ..live() }, finding("live", Verdict::Bad));
+        bad(
+            healthy_store(),
+            ReplicaSummary { state: Digest::of("test", b""), ..live() },
+            finding("live", Verdict::Bad),
+        );
+        bad(
+            healthy_store(),
+            ReplicaSummary { clock: Digest::of("test", b""), ..live() },
+            finding("live", Verdict::Bad),
+        );
     }
 
     #[test]
     fn damaged_records_are_reported() {
-        let of = |kept: Kept| of_records(&kept).verdict;
+        let verdict = |dht: RecordsResult| records_finding(&dht).verdict;
         let bad = ExaminedRecords { bad: vec!["a blob".into()], ..ExaminedRecords::default() };
-        assert_eq!((of(Ok(bad)), of(Err("no".into()))), (Verdict::Bad, Verdict::Bad));
+        assert_eq!((verdict(Ok(bad)), verdict(Err("no".into()))), (Verdict::Bad, Verdict::Bad));
         let counts = CheckedRecords { rows: 2, blobs: 1, blobs_read: true, ..Default::default() };
-        let finding = of_records(&Ok(ExaminedRecords { counts, ..Default::default() }));
+        let finding = records_finding(&Ok(ExaminedRecords { counts, ..Default::default() }));
         assert!(finding.message.ends_with("each blob matches its hash"), "{finding:?}");
     }
 
     #[test]
-    fn long_lists_are_cut() {
-        let words: Vec<String> = (0..6).map(|n| n.to_string()).collect();
-        assert_eq!(some(&words, 10), "0; 1; 2; 3; and 12 more");
-        assert_eq!(some(&words[..2], 0), "0; 1");
+    fn long_lists_are_truncated() {
+        let items: Vec<String> = (0..6).map(|n| n.to_string()).collect();
+        assert_eq!(list_first(&items, 10), "0; 1; 2; 3; and 12 more");
+        assert_eq!(list_first(&items[..2], 0), "0; 1");
     }
 
     #[test]
     fn a_directory_without_a_store_has_nothing_to_check() {
         let dir = tempfile::tempdir().unwrap();
-        let check = check_home(dir.path(), false).unwrap();
+        let check = check_data_dir(dir.path(), false).unwrap();
         assert!(check.healthy && check.store.is_none(), "{check:?}");
-        assert!(check_home(&dir.path().join("missing"), false).is_err());
+        assert!(check_data_dir(&dir.path().join("missing"), false).is_err());
     }
 }

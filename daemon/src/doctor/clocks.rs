@@ -1,15 +1,15 @@
-//! Which clock is wrong: this machine's, or that of another member.
+//! Checks for clock skew, and finds the machine whose clock is wrong.
 //!
-//! Members tell each other the time when they connect. Two clocks that differ do not show which one is right; with three, the
-//! majority does.
+//! Members exchange their wall time when they connect. Two differing clocks don't show which one is right; with three or more,
+//! the majority decides.
 
 use crate::net::transport::ClockOffset;
 use chinwag_api::{Finding, Verdict, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;
 
-/// A clock that is off by more is a problem already, and not a warning: leases and invites end at noticeably wrong times.
-const OFF_MS_BAD: u64 = 5 * 60 * 1_000;
+/// A larger offset is an error instead of a warning, because leases and invites expire at noticeably wrong times.
+const SEVERE_OFFSET_MS: u64 = 5 * 60 * 1_000;
 /// Members that a finding names.
 const NAMED_MAX: usize = 4;
 
@@ -19,7 +19,7 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
         return Finding::unknown("clock", "not compared: no other member has connected yet");
     }
     let mut off: Vec<&(String, ClockOffset)> = readings.iter().filter(|(_, d)| is_off(d)).collect();
-    off.sort_by_key(|(_, d)| std::cmp::Reverse(certain(d)));
+    off.sort_by_key(|(_, d)| std::cmp::Reverse(min_offset_ms(d)));
     let agreeing = readings.len() - off.len();
     let Some((first, worst)) = off.first() else {
         let most = readings.iter().map(|(_, d)| d.ahead_ms.unsigned_abs()).max().unwrap_or(0);
@@ -32,17 +32,20 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
         );
         return Finding::good("clock", message);
     };
-    let differences: Vec<ClockOffset> = readings.iter().map(|(_, difference)| *difference).collect();
-    let (message, machine) = if is_ours_off(&differences) {
+    let offsets: Vec<ClockOffset> = readings.iter().map(|(_, offset)| *offset).collect();
+    let (message, machine) = if is_ours_off(&offsets) {
         let by = human::duration(Duration::from_millis(worst.ahead_ms.unsigned_abs()));
-        let way = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
+        let direction = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
         (
-            format!("this machine's clock is {by} {way} those of all {} other members", off.len()),
+            format!("this machine's clock is {by} {direction} those of all {} other members", off.len()),
             "this machine",
         )
     } else {
-        let mut clocks: Vec<String> =
-            off.iter().take(NAMED_MAX).map(|(name, d)| format!("{name}'s clock is {}", amount(d))).collect();
+        let mut clocks: Vec<String> = off
+            .iter()
+            .take(NAMED_MAX)
+            .map(|(name, d)| format!("{name}'s clock is {}", describe_offset(d)))
+            .collect();
         if off.len() > NAMED_MAX {
             clocks.push(format!("{} more differ", off.len() - NAMED_MAX));
         }
@@ -56,35 +59,35 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
             n => (format!("{clocks}; {n} other members agree with it"), first.as_str()),
         }
     };
-    let verdict = if certain(worst) > OFF_MS_BAD { Verdict::Bad } else { Verdict::Warning };
+    let verdict = if min_offset_ms(worst) > SEVERE_OFFSET_MS { Verdict::Bad } else { Verdict::Warning };
     Finding::new("clock", verdict, message).hint(format!("timedatectl set-ntp true, on {machine}"))
 }
 
-/// Whether it is this machine's clock that is wrong: all others, and more than one, differ from it in the same direction.
-pub(crate) fn is_ours_off(differences: &[ClockOffset]) -> bool {
-    let ahead = differences.iter().filter(|difference| difference.ahead_ms > 0).count();
-    differences.len() > 1 && (ahead == 0 || ahead == differences.len()) && differences.iter().all(is_off)
+/// Whether the local clock is wrong: there are at least two other clocks, and all differ from it in the same direction.
+pub(crate) fn is_ours_off(offsets: &[ClockOffset]) -> bool {
+    let ahead = offsets.iter().filter(|offset| offset.ahead_ms > 0).count();
+    offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_off)
 }
 
-/// The part of a difference that the measurement cannot explain, in milliseconds.
-fn certain(difference: &ClockOffset) -> u64 {
-    difference.ahead_ms.unsigned_abs().saturating_sub(difference.error_ms.unwrap_or(0))
+/// The offset minus the measurement's error.
+fn min_offset_ms(offset: &ClockOffset) -> u64 {
+    offset.ahead_ms.unsigned_abs().saturating_sub(offset.error_ms.unwrap_or(0))
 }
 
-fn is_off(difference: &ClockOffset) -> bool {
-    certain(difference) > CLOCK_AHEAD_MS_MAX
+fn is_off(offset: &ClockOffset) -> bool {
+    min_offset_ms(offset) > CLOCK_AHEAD_MS_MAX
 }
 
-fn amount(difference: &ClockOffset) -> String {
-    let by = human::duration(Duration::from_millis(difference.ahead_ms.unsigned_abs()));
-    format!("{by} {} this one", if difference.ahead_ms > 0 { "ahead of" } else { "behind" })
+fn describe_offset(offset: &ClockOffset) -> String {
+    let by = human::duration(Duration::from_millis(offset.ahead_ms.unsigned_abs()));
+    format!("{by} {} this one", if offset.ahead_ms > 0 { "ahead of" } else { "behind" })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn judge(readings: &[(&str, i64, Option<u64>)]) -> (Verdict, String) {
+    fn summarize(readings: &[(&str, i64, Option<u64>)]) -> (Verdict, String) {
         let age = Duration::from_secs(60);
         let reading = |&(name, ahead_ms, error_ms): &(&str, _, _)| {
             (name.to_owned(), ClockOffset { ahead_ms, error_ms, age })
@@ -97,15 +100,15 @@ mod tests {
 
     #[test]
     fn a_difference_within_the_error_of_the_measurement_is_no_problem() {
-        assert_eq!(judge(&[]).0, Verdict::Unknown);
-        assert_eq!(judge(&[("beta", -120, Some(3))]).0, Verdict::Good);
-        assert_eq!(judge(&[("beta", 900, Some(600))]).0, Verdict::Good);
+        assert_eq!(summarize(&[]).0, Verdict::Unknown);
+        assert_eq!(summarize(&[("beta", -120, Some(3))]).0, Verdict::Good);
+        assert_eq!(summarize(&[("beta", 900, Some(600))]).0, Verdict::Good);
     }
 
     #[test]
-    fn the_wrong_clock_is_named_with_its_amount() {
+    fn the_finding_names_the_wrong_clock_and_its_offset() {
         let ntp = "timedatectl set-ntp true, on";
-        for (readings, verdict, words) in [
+        for (readings, verdict, expected) in [
             (
                 &[("beta", 7_200_000, Some(3))][..],
                 Verdict::Bad,
@@ -140,8 +143,8 @@ mod tests {
                 ),
             ),
         ] {
-            assert_eq!(judge(readings), (verdict, words));
+            assert_eq!(summarize(readings), (verdict, expected));
         }
-        assert_eq!(judge(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, Verdict::Bad);
+        assert_eq!(summarize(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, Verdict::Bad);
     }
 }

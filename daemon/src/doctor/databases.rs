@@ -1,4 +1,4 @@
-//! The databases of a data directory: their access rights and their sizes.
+//! Checks the permissions and sizes of the database files.
 
 use chinwag_api::{Finding, human};
 use chinwag_base::limits::{BLOB_STORE_BYTES_MAX, STATE_BYTES_MAX};
@@ -7,60 +7,60 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// One of them. A further one is a row of [`ALL`].
+/// A database file in the data directory.
 struct Database {
     check: &'static str,
     file: &'static str,
-    holds: &'static str,
+    contents: &'static str,
     /// `None` for the journal, which has a fixed size.
-    room: Option<Room>,
+    limit: Option<SizeLimit>,
 }
 
-/// The size limit of a database. It is reported from half of that on.
-struct Room {
+/// The size limit of a database. Exceeding half of it is a warning.
+struct SizeLimit {
     bytes: usize,
-    beyond: &'static str,
-    less: &'static str,
+    consequence: &'static str,
+    hint: &'static str,
 }
 
-const ALL: [Database; 3] = [
+const DATABASES: [Database; 3] = [
     Database {
         check: "store",
         file: "store.redb",
-        holds: "all keys and values",
-        room: Some(Room {
+        contents: "all keys and values",
+        limit: Some(SizeLimit {
             bytes: STATE_BYTES_MAX,
-            beyond: "writes are refused",
-            less: "store large values in the DHT instead: chinwag dht add FILE",
+            consequence: "writes are refused",
+            hint: "store large values in the DHT instead: chinwag dht add FILE",
         }),
     },
-    Database { check: "journal", file: "store.journal", holds: "the latest writes", room: None },
+    Database { check: "journal", file: "store.journal", contents: "the latest writes", limit: None },
     Database {
         check: "records",
         file: "records.redb",
-        holds: "the DHT records of which this node is an owner",
-        room: Some(Room {
+        contents: "the DHT records of which this node is an owner",
+        limit: Some(SizeLimit {
             bytes: BLOB_STORE_BYTES_MAX,
-            beyond: "blobs are refused",
-            less: "add members, so that each owns less; blobs are deleted when they expire",
+            consequence: "blobs are refused",
+            hint: "add members, so that each owns less; blobs are deleted when they expire",
         }),
     },
 ];
 
 /// Examines the databases in `dir`.
 pub(super) fn examine(dir: &Path) -> Vec<Finding> {
-    ALL.iter().filter_map(|database| database.examine(dir)).collect()
+    DATABASES.iter().filter_map(|database| database.examine(dir)).collect()
 }
 
 impl Database {
     fn examine(&self, dir: &Path) -> Option<Finding> {
-        let Database { check, file, holds, .. } = self;
+        let Database { check, file, contents, .. } = self;
         let path = dir.join(file);
         let meta = match fs::metadata(&path) {
             Ok(meta) => meta,
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let message = "it does not exist yet; the first start creates it";
-                return self.room.as_ref().map(|_| Finding::unknown(check, message));
+                return self.limit.as_ref().map(|_| Finding::unknown(check, message));
             }
             Err(error) => {
                 let message = format!("{} cannot be examined: {error}", path.display());
@@ -70,18 +70,19 @@ impl Database {
         };
         let access = Access::of(&meta);
         if !access.is_private() {
-            let message = format!("other users can read {} ({access}), which has {holds}", path.display());
+            let message = format!("other users can read {} ({access}), which has {contents}", path.display());
             return Some(Finding::bad(check, message, access.restrict_command(&path)));
         }
-        Some(self.judge(meta.len()))
+        Some(self.examine_size(meta.len()))
     }
 
-    fn judge(&self, bytes: u64) -> Finding {
+    fn examine_size(&self, bytes: u64) -> Finding {
         let message = format!("{} has {}", self.file, human::size(bytes));
-        match &self.room {
-            Some(room) if bytes > room.bytes as u64 / 2 => {
-                let message = format!("{message}; at {} {}", human::size(room.bytes as u64), room.beyond);
-                Finding::warning(self.check, message, room.less)
+        match &self.limit {
+            Some(limit) if bytes > limit.bytes as u64 / 2 => {
+                let message =
+                    format!("{message}; at {} {}", human::size(limit.bytes as u64), limit.consequence);
+                Finding::warning(self.check, message, limit.hint)
             }
             _ => Finding::good(self.check, message),
         }
@@ -95,11 +96,11 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn other_users_must_not_read_a_database() {
+    fn a_database_that_other_users_can_read_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let verdicts = || examine(dir.path()).iter().map(|f| f.verdict).collect::<Vec<_>>();
         assert_eq!(verdicts(), [Verdict::Unknown; 2]);
-        for database in &ALL {
+        for database in &DATABASES {
             let path = dir.path().join(database.file);
             fs::write(&path, "x").unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
@@ -114,9 +115,11 @@ mod tests {
 
     #[test]
     fn a_database_is_reported_before_it_is_full() {
-        for (database, room) in ALL.iter().filter_map(|database| Some((database, database.room.as_ref()?))) {
-            assert_eq!(database.judge(room.bytes as u64 / 2).verdict, Verdict::Good);
-            let filling = database.judge(room.bytes as u64 / 2 + 1);
+        for (database, limit) in
+            DATABASES.iter().filter_map(|database| Some((database, database.limit.as_ref()?)))
+        {
+            assert_eq!(database.examine_size(limit.bytes as u64 / 2).verdict, Verdict::Good);
+            let filling = database.examine_size(limit.bytes as u64 / 2 + 1);
             assert!(filling.verdict == Verdict::Warning && !filling.tries.is_empty(), "{filling:?}");
         }
     }

@@ -1,22 +1,22 @@
 //! The checks of `chinwag doctor` and `chinwag check`.
 //!
-//! A check measures and does not guess: what it cannot see is [`Verdict::Unknown`]. Each problem has a hint that names what to
-//! do, and no hint deletes data. `home` and `machine` need no running daemon; `live` asks one.
+//! A check that can't measure reports [`Verdict::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes data.
+//! The public functions need no running daemon.
 //!
 //! [`Verdict::Unknown`]: chinwag_api::Verdict::Unknown
 
 mod check;
 pub(crate) mod clocks;
+mod data_dir;
 mod databases;
-mod home;
-pub(crate) mod live;
-mod machine;
+mod limits;
+mod live;
 pub(crate) mod quic;
 
 pub(crate) use check::check;
-pub use check::check_home;
-pub use home::examine_home;
-pub use machine::examine_machine;
+pub use check::check_data_dir;
+pub use data_dir::examine_data_dir;
+pub use limits::examine_limits;
 
 use crate::engine::State;
 use crate::engine::health::CHECK_DISK;
@@ -30,7 +30,7 @@ const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(4);
 /// Runs all checks of `chinwag doctor` on a running daemon.
 pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
     let (on_disk, live) = tokio::join!(examine_data_dir_with_timeout(state), live::examine(state));
-    let findings = [on_disk?, examine_machine(), live?].concat();
+    let findings = [on_disk?, examine_limits(), live?].concat();
     Ok(Doctor::new(Some(state.name().to_string()), state.data_dir().path().to_owned(), findings))
 }
 
@@ -44,7 +44,7 @@ async fn examine_data_dir_with_timeout(state: &State) -> Result<Vec<Finding>, Fa
     let dir = state.data_dir().path().to_owned();
     let task = tokio::task::spawn_blocking(move || {
         let _guard = guard;
-        examine_home(&dir)
+        examine_data_dir(&dir)
     });
     let Ok(findings) = timeout(DATA_DIR_TIMEOUT, task).await else { return Ok(disk_hangs()) };
     findings.map_err(|e| Failure::new(Kind::Internal, "the doctor task panicked").because(e.to_string()))

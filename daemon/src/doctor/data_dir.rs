@@ -1,4 +1,4 @@
-//! A data directory: its disk, its keys, its papers, its store.
+//! Checks a data directory: its disk, keys, credentials and settings.
 
 use super::databases;
 use crate::config::{Config, DaemonArgs};
@@ -12,20 +12,19 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Free space below which the store will soon refuse writes: it grows by doubling.
+/// Below this free space the store will soon refuse writes, because its file grows by doubling.
 const FREE_BYTES_BAD: u64 = 16 * 1024 * 1024;
-/// Free space that is worth a look: a daemon that is written to fills this within weeks.
+/// A busy daemon can fill this much space within weeks.
 const FREE_BYTES_WARNING: u64 = 256 * 1024 * 1024;
-/// A group commit is one or two of these, and every write waits for one.
+/// A slower fsync is a warning, because every write waits for one or two.
 const FSYNC_SLOW: Duration = Duration::from_millis(100);
-/// How often it is measured. The median is told.
-const FSYNCS: usize = 5;
-/// What is written each time: one page of the store.
+/// Number of fsyncs that are timed. The finding reports their median.
+const FSYNC_SAMPLES: usize = 5;
+/// Bytes written before each fsync: one page of the store.
 const FSYNC_BYTES: usize = 4_096;
 
-/// Examines the data directory at `dir`, whether a daemon runs there or not. Nothing is changed but for a file that is
-/// made and removed again to measure the disk.
-pub fn examine_home(dir: &Path) -> Vec<Finding> {
+/// Checks the data directory `dir`, with or without a running daemon. It writes only a temporary file, to time the disk.
+pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     let meta = match fs::metadata(dir) {
         Ok(meta) if meta.is_dir() => meta,
         Ok(_) => {
@@ -59,39 +58,39 @@ pub fn examine_home(dir: &Path) -> Vec<Finding> {
             None
         }
         Err(failure) => {
-            findings.push(of_failure("key", &failure));
+            findings.push(failure_finding("key", &failure));
             None
         }
     };
     if id.is_some()
         && let Err(failure) = data_dir.check_not_superseded()
     {
-        findings.push(of_failure("key", &failure));
+        findings.push(failure_finding("key", &failure));
     }
     if let Err(failure) = data_dir.gateway_identity() {
-        findings.push(of_failure("gateway", &failure));
+        findings.push(failure_finding("gateway", &failure));
     }
     match data_dir.credentials() {
         Ok(Some(credentials)) => {
-            let excluded =
-                crate::engine::authorizer::stored_exclusion(&data_dir).map(|why| of_failure("grant", &why));
-            findings.extend(excluded.or_else(|| id.map(|id| examine_papers(&credentials, id))));
+            let excluded = crate::engine::authorizer::stored_exclusion(&data_dir)
+                .map(|why| failure_finding("grant", &why));
+            findings.extend(excluded.or_else(|| id.map(|id| examine_grant(&credentials, id))));
             findings.push(root(&data_dir, credentials.overlay()));
             let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
-            findings.extend(members.err().map(|failure| of_failure("members", &failure)));
+            findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
         Ok(None) => findings.push(
             Finding::unknown("grant", "this node belongs to no overlay yet")
                 .hint("chinwag init NAME    founds one")
                 .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"),
         ),
-        Err(failure) => findings.push(of_failure("grant", &failure)),
+        Err(failure) => findings.push(failure_finding("grant", &failure)),
     }
     findings
 }
 
-/// Whether the papers admit `node`.
-fn examine_papers(credentials: &Credentials, node: NodeId) -> Finding {
+/// Checks that the stored grant is valid for `node`.
+fn examine_grant(credentials: &Credentials, node: NodeId) -> Finding {
     let name = &credentials.name;
     match credentials.grant.verify(credentials.overlay(), node) {
         Ok(role) => Finding::good("grant", format!("{role} of {name}")),
@@ -103,7 +102,7 @@ fn examine_papers(credentials: &Credentials, node: NodeId) -> Finding {
     }
 }
 
-fn of_failure(check: &str, failure: &Failure) -> Finding {
+fn failure_finding(check: &str, failure: &Failure) -> Finding {
     let mut message = failure.message.clone();
     for why in &failure.because {
         message += &format!("; {why}");
@@ -118,9 +117,9 @@ fn of_failure(check: &str, failure: &Failure) -> Finding {
 
 fn directory(dir: &Path, meta: &fs::Metadata) -> Finding {
     let (access, me) = (Access::of(meta), User::current());
-    let place = dir.display();
+    let path = dir.display();
     if access.owner() != me && !me.is_superuser() {
-        let message = format!("{place} belongs to user {}, and this is user {me}", access.owner());
+        let message = format!("{path} belongs to user {}, and this is user {me}", access.owner());
         return Finding::bad(
             "data",
             message,
@@ -128,23 +127,23 @@ fn directory(dir: &Path, meta: &fs::Metadata) -> Finding {
         );
     }
     if access.is_writable_by_others() {
-        let message = format!("other users can write to {place} ({access}) and replace its keys");
+        let message = format!("other users can write to {path} ({access}) and replace its keys");
         return Finding::bad("data", message, access.restrict_command(dir));
     }
-    Finding::good("data", format!("{place} is yours ({access})"))
+    Finding::good("data", format!("{path} is yours ({access})"))
 }
 
 fn disk(dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let room = "free space on the disk, or move the data directory to another one";
+    let free_space_hint = "free space on the disk, or move the data directory to another one";
     match free_bytes(dir) {
         Ok(free) => {
             let message = format!("{} free", human::size(free));
             findings.push(match free {
                 _ if free < FREE_BYTES_BAD => {
-                    Finding::bad("space", format!("{message}: writes will be refused"), room)
+                    Finding::bad("space", format!("{message}: writes will be refused"), free_space_hint)
                 }
-                _ if free < FREE_BYTES_WARNING => Finding::warning("space", message, room),
+                _ if free < FREE_BYTES_WARNING => Finding::warning("space", message, free_space_hint),
                 _ => Finding::good("space", message),
             });
         }
@@ -171,7 +170,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
                 std::io::ErrorKind::ReadOnlyFilesystem => {
                     "mount the disk for writing, or use another one: --data DIR"
                 }
-                std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => room,
+                std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => free_space_hint,
                 _ => "use a directory that this user can write to: --data DIR",
             };
             Finding::bad("disk", message, hint)
@@ -185,18 +184,18 @@ fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
     let path = dir.join(format!("doctor-{}.tmp", std::process::id()));
     let measure = || -> std::io::Result<Duration> {
         let mut file = private_options().write(true).create_new(true).open(&path)?;
-        let mut times = [Duration::ZERO; FSYNCS];
+        let mut times = [Duration::ZERO; FSYNC_SAMPLES];
         for time in &mut times {
-            let began = Instant::now();
+            let started = Instant::now();
             file.write_all(&[0x5a; FSYNC_BYTES])?;
             file.sync_data()?;
-            *time = began.elapsed();
+            *time = started.elapsed();
         }
         times.sort();
-        Ok(times[FSYNCS / 2])
+        Ok(times[FSYNC_SAMPLES / 2])
     };
     let measured = measure();
-    // If it could not be made there is nothing to remove.
+    // This fails only if the file wasn't created.
     let _ = fs::remove_file(&path);
     measured
 }
@@ -210,13 +209,13 @@ fn settings(dir: &Path) -> Option<Finding> {
     Some(match Config::from_args(&args) {
         Ok(_) => Finding::good("config", "config.toml is valid"),
         Err(failure) if failure.tries.is_empty() => {
-            of_failure("config", &failure.hint(format!("correct {}", path.display())))
+            failure_finding("config", &failure.hint(format!("correct {}", path.display())))
         }
-        Err(failure) => of_failure("config", &failure),
+        Err(failure) => failure_finding("config", &failure),
     })
 }
 
-/// Where the overlay's root key is, as far as this home knows.
+/// Reports whether the overlay's root key is on this disk.
 fn root(data_dir: &DataDir, overlay: OverlayId) -> Finding {
     match data_dir.root() {
         Ok(Some(root)) if OverlayId::of_root(&root.id()) == overlay => Finding::good(
@@ -232,7 +231,7 @@ fn root(data_dir: &DataDir, overlay: OverlayId) -> Finding {
             "root",
             "the overlay's root key is not on this disk; the code for it is needed if the only admin is stolen",
         ),
-        Err(failure) => of_failure("root", &failure),
+        Err(failure) => failure_finding("root", &failure),
     }
 }
 
@@ -245,7 +244,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::PathBuf;
 
-    fn founded() -> (tempfile::TempDir, PathBuf) {
+    fn data_dir_with_overlay() -> (tempfile::TempDir, PathBuf) {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path().join("home");
         let data_dir = DataDir::open(&at).unwrap();
@@ -253,7 +252,7 @@ mod tests {
         (dir, at)
     }
 
-    fn of(findings: &[Finding], check: &str) -> Finding {
+    fn find(findings: &[Finding], check: &str) -> Finding {
         findings
             .iter()
             .find(|f| f.check == check)
@@ -262,74 +261,74 @@ mod tests {
     }
 
     #[test]
-    fn a_new_home_is_well_and_left_as_it_was() {
-        let (_dir, at) = founded();
+    fn a_new_data_dir_passes_and_is_not_modified() {
+        let (_dir, at) = data_dir_with_overlay();
         let names = || {
             let mut names: Vec<_> = fs::read_dir(&at).unwrap().map(|f| f.unwrap().file_name()).collect();
             names.sort();
             names
         };
         let before = names();
-        let findings = examine_home(&at);
+        let findings = examine_data_dir(&at);
         assert_eq!(names(), before);
         for check in ["data", "key", "grant", "root", "disk"] {
-            assert_eq!(of(&findings, check).verdict, Verdict::Good, "{findings:#?}");
+            assert_eq!(find(&findings, check).verdict, Verdict::Good, "{findings:#?}");
         }
-        assert!(of(&findings, "grant").message.contains("admin of home"), "{findings:#?}");
+        assert!(find(&findings, "grant").message.contains("admin of home"), "{findings:#?}");
         assert!(findings.iter().all(|f| !f.verdict.needs_action() || !f.tries.is_empty()));
     }
 
     #[test]
-    fn a_running_daemons_home_can_be_examined_too() {
-        let (_dir, at) = founded();
+    fn a_locked_data_dir_can_be_examined() {
+        let (_dir, at) = data_dir_with_overlay();
         let _in_use = DataDir::open(&at).unwrap();
-        assert_eq!(of(&examine_home(&at), "key").verdict, Verdict::Good);
+        assert_eq!(find(&examine_data_dir(&at), "key").verdict, Verdict::Good);
     }
 
     #[test]
-    fn open_keys_are_found_each_with_its_remedy() {
-        let (_dir, at) = founded();
+    fn keys_that_others_can_read_are_reported_with_a_chmod_hint() {
+        let (_dir, at) = data_dir_with_overlay();
         let chmod = |file: &str, mode| {
             fs::set_permissions(at.join(file), fs::Permissions::from_mode(mode)).unwrap();
         };
         fs::copy(at.join("identity.key"), at.join("gateway.key")).unwrap();
         for (file, check) in [("identity.key", "key"), ("root.key", "root"), ("gateway.key", "gateway")] {
             chmod(file, 0o644);
-            let finding = of(&examine_home(&at), check);
+            let finding = find(&examine_data_dir(&at), check);
             assert_eq!(finding.verdict, Verdict::Bad, "{finding:?}");
             assert!(finding.message.contains("mode 644"), "{finding:?}");
             assert_eq!(finding.tries, [format!("chmod 600 {}", at.join(file).display())]);
             chmod(file, 0o600);
-            let well = examine_home(&at);
-            assert!(well.iter().all(|f| f.check != check || f.verdict == Verdict::Good), "{well:?}");
+            let after = examine_data_dir(&at);
+            assert!(after.iter().all(|f| f.check != check || f.verdict == Verdict::Good), "{after:?}");
         }
         chmod("", 0o777);
         assert_eq!(
-            of(&examine_home(&at), "data").tries,
+            find(&examine_data_dir(&at), "data").tries,
             [format!("chmod 700 {}/", at.display()).trim_end_matches('/')]
         );
     }
 
     #[test]
-    fn damage_is_told() {
-        let (_dir, at) = founded();
+    fn a_damaged_key_config_or_grant_is_reported() {
+        let (_dir, at) = data_dir_with_overlay();
         fs::write(at.join("identity.key"), "not a key").unwrap();
         fs::write(at.join("config.toml"), "nmae = 'ada'").unwrap();
-        let findings = examine_home(&at);
-        assert!(of(&findings, "key").message.contains("is not a key"), "{findings:#?}");
-        assert!(of(&findings, "config").message.contains("there is no setting `nmae`"), "{findings:#?}");
+        let findings = examine_data_dir(&at);
+        assert!(find(&findings, "key").message.contains("is not a key"), "{findings:#?}");
+        assert!(find(&findings, "config").message.contains("there is no setting `nmae`"), "{findings:#?}");
         fs::write(at.join("overlay.toml"), "").unwrap();
-        assert!(of(&examine_home(&at), "grant").message.contains("is damaged"));
+        assert!(find(&examine_data_dir(&at), "grant").message.contains("is damaged"));
     }
 
     #[test]
-    fn a_directory_that_is_none() {
+    fn a_missing_directory_is_unknown_and_a_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let missing = examine_home(&dir.path().join("missing"));
+        let missing = examine_data_dir(&dir.path().join("missing"));
         assert_eq!((missing.len(), missing[0].verdict), (1, Verdict::Unknown));
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();
-        assert_eq!(examine_home(&file)[0].verdict, Verdict::Bad);
+        assert_eq!(examine_data_dir(&file)[0].verdict, Verdict::Bad);
         assert!(fsync_median(&file).is_err(), "the measurement can fail");
     }
 
@@ -338,9 +337,9 @@ mod tests {
         let (root, node) = (Keypair::from_secret([1; 32]), Keypair::from_secret([2; 32]).id());
         let credentials =
             Credentials { name: "home".parse().unwrap(), grant: Grant::by_root(&root, node, Role::Member) };
-        let good = examine_papers(&credentials, node);
+        let good = examine_grant(&credentials, node);
         assert_eq!((good.verdict, good.message.as_str()), (Verdict::Good, "member of home"));
-        let borrowed = examine_papers(&credentials, root.id());
-        assert!(borrowed.verdict == Verdict::Bad && !borrowed.tries.is_empty(), "{borrowed:?}");
+        let foreign = examine_grant(&credentials, root.id());
+        assert!(foreign.verdict == Verdict::Bad && !foreign.tries.is_empty(), "{foreign:?}");
     }
 }

@@ -1,0 +1,168 @@
+//! Checks the other members: their states, their connections, and their replication.
+
+use super::{NAMED_MAX, Peer};
+use crate::engine::gauges::Gauges;
+use crate::ops::join::format_sockets;
+use crate::ops::members::OFFLINE;
+use chinwag_api::{Finding, Problem, Verdict};
+use chinwag_base::address::Transport;
+use chinwag_base::{Address, NodeId};
+use std::collections::BTreeMap;
+
+/// Consecutive timeouts of anti-entropy exchanges that make a finding. A single one may be caused by a pause of the peer.
+const TIMEOUTS_MIN: u32 = 2;
+
+/// Adds a hint to the problem that no member on another machine responds.
+pub(super) fn isolated(isolation: Problem) -> Finding {
+    if isolation.kind == OFFLINE {
+        return Finding::bad(
+            OFFLINE,
+            isolation.message,
+            "check the cable, the Wi-Fi and the VPN: ip address",
+        );
+    }
+    Finding::warning(&isolation.kind, isolation.message, "ping the other machine; on it: chinwag status")
+}
+
+/// Reports a peer's `health` tag.
+pub(super) fn unhealthy(peer: &Peer) -> Option<Finding> {
+    let health = peer.health.as_ref()?.replace('_', " ");
+    Some(Finding::warning(
+        "health",
+        format!("{} reports: {health}", peer.name),
+        "chinwag doctor, on that machine",
+    ))
+}
+
+/// Counts the online members, if some are offline. That is a warning only if some writes exist on this machine alone.
+pub(super) fn online(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
+    let counted = format!("{online} of {all} members online");
+    let writes = if unreplicated == 1 { "write is" } else { "writes are" };
+    (online < all).then(|| match unreplicated {
+        0 => Finding::good("online", counted),
+        _ => Finding::warning(
+            "online",
+            format!("{counted}; {unreplicated} {writes} only on this machine"),
+            "start another member, which then receives a copy",
+        ),
+    })
+}
+
+/// Lists the members that are down.
+pub(super) fn down(peers: &[Peer]) -> Option<Finding> {
+    let names: Vec<&str> = peers.iter().filter(|peer| peer.is_down).map(|peer| peer.name.as_str()).collect();
+    let named = &names[..names.len().min(NAMED_MAX)];
+    let message = match (named, names.len() - named.len()) {
+        ([], _) => return None,
+        ([one], _) => format!("{one} is down"),
+        (_, 0) => format!("{} are down", named.join(", ")),
+        (_, more) => format!("{} and {more} more are down", named.join(", ")),
+    };
+    let finding = Finding::new("down", Verdict::Warning, message);
+    Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
+}
+
+/// Counts the connections by transport, or explains why there is none.
+pub(super) fn connections(peers: &[Peer], gauges: &Gauges) -> Finding {
+    if peers.is_empty() {
+        return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
+    }
+    let connections = &gauges.connections;
+    if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
+        let message = "all other members are shut down, so new writes are only on this machine";
+        return Finding::warning("members", message, "start one of them: chinwag up -d, on its machine");
+    }
+    if connections.is_empty() {
+        let at = |peer: &Peer| {
+            let remote: Vec<Address> =
+                peer.addresses.iter().filter(|address| !address.is_loopback()).copied().collect();
+            let addresses = if remote.is_empty() { &peer.addresses } else { &remote };
+            format!("{} at {}", peer.name, format_sockets(addresses))
+        };
+        let tried: Vec<String> = peers.iter().take(NAMED_MAX).map(at).collect();
+        let more = peers.len() - tried.len();
+        let more = if more == 0 { String::new() } else { format!("; and {more} more") };
+        let message = format!("no other member is connected; tried {}{more}", tried.join("; "));
+        return Finding::warning("members", message, "check that their daemons run, and this machine's network")
+            .hint("if all of their addresses have changed: chinwag invite on one of them, and chinwag join TOKEN here");
+    }
+    let count_of = |transport| {
+        connections.values().filter_map(|path| path.address).filter(|at| at.transport == transport).count()
+    };
+    let (tcp, quic) = (count_of(Transport::Tcp), count_of(Transport::Quic));
+    let relayed = match connections.len() - tcp - quic {
+        0 => String::new(),
+        relayed => format!(", {relayed} through a relay"),
+    };
+    Finding::good(
+        "members",
+        format!("{} connected, {tcp} by TCP and {quic} by QUIC{relayed}", connections.len()),
+    )
+}
+
+/// Lists the connected members that acknowledge probes, but whose anti-entropy exchanges keep timing out.
+pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Option<Finding> {
+    let stuck = gauges.stuck_exchanges.iter();
+    let stuck: Vec<String> = stuck
+        .filter(|(peer, count)| **count >= TIMEOUTS_MIN && gauges.connections.contains_key(peer))
+        .map(|(peer, count)| {
+            let name = names.get(peer).cloned().unwrap_or_else(|| peer.short());
+            format!("{name} ({count} exchanges in a row timed out)")
+        })
+        .take(NAMED_MAX)
+        .collect();
+    (!stuck.is_empty()).then(|| {
+        let message = format!("connected, and no state arrives from {}", stuck.join(", "));
+        let hint = "chinwag doctor there: a slow disk, a busy machine or a network that drops packets";
+        Finding::warning("state", message, hint)
+    })
+}
+
+/// Lists the members that have signed two versions of one write, until they are evicted.
+pub(super) fn forks(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Vec<Finding> {
+    let finding = |name: &String| {
+        let message = format!("{name} has signed two versions of one write: its key may be stolen");
+        Finding::bad("fork", message, format!("chinwag evict {name} --dry-run"))
+    };
+    gauges.forked.iter().filter_map(|id| names.get(id)).map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offline_members_are_a_warning_only_if_writes_have_no_copy() {
+        assert_eq!(online(3, 3, 5), None);
+        assert_eq!(online(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
+        let alone = online(1, 3, 1).unwrap();
+        assert_eq!(alone.verdict, Verdict::Warning);
+        assert_eq!(alone.message, "1 of 3 members online; 1 write is only on this machine");
+    }
+
+    #[test]
+    fn members_that_are_down_are_a_problem() {
+        let peer = |name: &str, is_down| Peer {
+            is_stopped: false,
+            id: NodeId::from_bytes([3; 32]),
+            name: name.into(),
+            is_down,
+            addresses: Vec::new(),
+            health: None,
+        };
+        assert_eq!(down(&[peer("ada", false)]), None);
+        let one = Finding::warning("down", "cy is down", "chinwag explain cy");
+        assert_eq!(down(&[peer("ada", false), peer("cy", true)]), Some(one));
+        let many = down(&["a", "b", "c", "d", "e"].map(|name| peer(name, true))).unwrap();
+        assert_eq!((many.message.as_str(), many.tries.len()), ("a, b, c and 2 more are down", NAMED_MAX));
+    }
+
+    #[test]
+    fn the_author_of_a_fork_is_named_while_it_is_a_member() {
+        let [ada, cy, evicted] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
+        let mut gauges = Gauges::default();
+        gauges.forked.extend([cy, evicted]);
+        let found = forks(&gauges, &[(ada, "ada".into()), (cy, "cy".into())].into());
+        assert!(matches!(&found[..], [one] if one.message.starts_with("cy has signed two")), "{found:?}");
+    }
+}

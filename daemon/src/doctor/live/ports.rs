@@ -1,0 +1,163 @@
+//! Checks that the daemon's ports accept connections, and that UDP reaches its peers.
+
+use super::Peer;
+use crate::doctor::quic;
+use crate::engine::gauges::Gauges;
+use chinwag_api::{Finding, human};
+use chinwag_base::address::Transport;
+use chinwag_base::limits::ADDRESSES_MAX;
+use chinwag_base::{Address, NodeId};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// Peers whose UDP port is probed: enough to distinguish a local firewall from a remote one.
+const PROBED_MAX: usize = 8;
+/// Timeout for a connection from this machine to itself.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// Connects to each listen address from this machine.
+pub(super) async fn listeners(addresses: &[Address]) -> Vec<Finding> {
+    if addresses.is_empty() {
+        let message = "it listens on no address: its sockets are not open yet, or no network interface is up";
+        return vec![Finding::bad(
+            "listen",
+            message,
+            "chinwag status in a moment; if that does not change, see the daemon's log",
+        )];
+    }
+    let probed =
+        join_all(addresses.iter().take(ADDRESSES_MAX).map(async |address| (address, accepts(address).await)))
+            .await;
+    let closed: Vec<String> =
+        probed.iter().filter(|(_, accepts)| !accepts).map(|(a, _)| a.to_string()).collect();
+    // Both transports share a port.
+    let sockets: BTreeSet<SocketAddr> = probed.iter().map(|(address, _)| address.socket).collect();
+    let sockets: Vec<String> = sockets.iter().map(ToString::to_string).collect();
+    vec![match closed.is_empty() {
+        true => Finding::good("listen", format!("{} answer on this machine", sockets.join(", "))),
+        false => Finding::bad(
+            "listen",
+            format!("{} accept no connections, not even from this machine", closed.join(", ")),
+            "check the packet filter of this machine: nft list ruleset",
+        ),
+    }]
+}
+
+async fn accepts(address: &Address) -> bool {
+    match address.transport {
+        Transport::Tcp => {
+            matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address.socket)).await, Ok(Ok(_)))
+        }
+        Transport::Quic => matches!(quic::probe(address.socket).await, Ok(Some(_))),
+    }
+}
+
+/// Looks for an inbound connection from another machine, the only proof that the port is reachable.
+pub(super) fn inbound(addresses: &[Address], gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Finding {
+    let is_local = |ip: IpAddr| ip.is_loopback() || addresses.iter().any(|own| own.socket.ip() == ip);
+    let inbound = gauges.connections.iter().filter(|(_, path)| !path.dialled);
+    let mut inbound = inbound.filter_map(|(id, path)| Some((id, path.address?.socket.ip())));
+    if let Some((id, ip)) = inbound.find(|(_, ip)| !is_local(*ip)) {
+        let name = names.get(id).cloned().unwrap_or_else(|| id.short());
+        return Finding::good("port", format!("other machines can connect: {name} did from {ip}"));
+    }
+    if addresses.iter().all(Address::is_loopback) {
+        return Finding::unknown("port", "it listens on loopback only, so other machines cannot connect");
+    }
+    let message = "not checked: no other machine has connected to this one lately";
+    Finding::unknown("port", message).hint("chinwag doctor on another machine, if this one is down there")
+}
+
+/// Probes the QUIC ports of connected members.
+pub(super) async fn udp(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
+    let targets: Vec<(&Peer, Address, SocketAddr)> = peers
+        .iter()
+        // The connection to a killed process can outlive it for some seconds.
+        .filter(|peer| !peer.is_down && !peer.is_stopped)
+        .filter_map(|peer| {
+            let connected = gauges.connections.get(&peer.id)?.address?;
+            // A NAT drops the probe, because its source port differs from the connection's.
+            if connected.is_public() && !peer.addresses.iter().any(Address::is_open) {
+                return None;
+            }
+            Some((peer, connected, quic_port(peer, &connected)?))
+        })
+        .take(PROBED_MAX)
+        .collect();
+    if targets.is_empty() {
+        return vec![Finding::unknown("udp", "not checked: no connected member has an open QUIC port")];
+    }
+    let answers = join_all(targets.iter().map(|(_, _, to)| quic::probe(*to))).await;
+    let mut reached = Vec::new();
+    let mut findings = Vec::new();
+    for ((peer, connected, to), answer) in targets.iter().zip(answers) {
+        let name = &peer.name;
+        let why = match answer {
+            Ok(Some(rtt)) => {
+                reached.push((name.as_str(), *to, rtt));
+                continue;
+            }
+            Ok(None) => "does not answer".to_owned(),
+            Err(error) => format!("cannot be reached ({error})"),
+        };
+        let transport = if connected.transport == Transport::Tcp { "TCP" } else { "QUIC" };
+        findings.push(Finding::warning(
+            "udp",
+            format!("{name} {why} over UDP at {to}, and is connected by {transport}"),
+            format!("allow UDP port {} in the packet filters of both machines", to.port()),
+        ));
+    }
+    if let Some((.., slowest)) = reached.iter().max_by_key(|(.., rtt)| *rtt) {
+        let names = reached.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
+        findings.insert(
+            0,
+            Finding::good("udp", format!("{names} answered within {}", human::duration(*slowest))),
+        );
+    }
+    findings.extend(large_packets(&reached).await);
+    findings
+}
+
+/// Finds MTU black holes. The finding needs no action, because chinwag's own packets are small enough.
+async fn large_packets(reached: &[(&str, SocketAddr, Duration)]) -> Option<Finding> {
+    let answers = join_all(reached.iter().map(|(_, to, _)| quic::probe_full_size(*to))).await;
+    let lost = reached.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(None)));
+    let names: Vec<&str> = lost.map(|((name, ..), _)| *name).collect();
+    (!names.is_empty()).then(|| {
+        let message = format!(
+            "packets of 1500 bytes are lost on the way to {}, as over some VPN and PPPoE links; chinwag sends smaller ones",
+            names.join(", ")
+        );
+        Finding::unknown("mtu", message).hint("ip link set dev INTERFACE mtu 1280, if other programs hang there")
+    })
+}
+
+/// Selects a QUIC address of the peer, preferably on the IP address of its connection.
+fn quic_port(peer: &Peer, connected: &Address) -> Option<SocketAddr> {
+    let quic = || peer.addresses.iter().filter(|a| a.transport == Transport::Quic && a.is_usable());
+    let same = quic().find(|a| a.socket.ip() == connected.socket.ip());
+    let same_scope = || quic().find(|a| a.is_loopback() == connected.is_loopback());
+    same.or_else(same_scope).map(|address| address.socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_api::Verdict;
+
+    #[tokio::test]
+    async fn a_closed_listen_port_is_reported() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::new(Transport::Tcp, listener.local_addr().unwrap());
+        assert_eq!(listeners(&[address]).await[0].verdict, Verdict::Good);
+        drop(listener);
+        let found = listeners(&[address, Address::new(Transport::Quic, address.socket)]).await;
+        assert_eq!(found[0].verdict, Verdict::Bad);
+        assert!(found[0].message.contains("quic-v1") && found[0].message.contains("/tcp/"), "{found:?}");
+        assert_eq!(listeners(&[]).await[0].verdict, Verdict::Bad);
+    }
+}
