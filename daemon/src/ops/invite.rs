@@ -84,7 +84,7 @@ fn check_limits(uses: u32, ttl: Duration) -> Result<(), Failure> {
     if uses == 0 || uses > INVITE_USES_MAX {
         return Err(Failure::new(Kind::BadRequest, format!("an invite has 1 to {INVITE_USES_MAX} uses")));
     }
-    if ttl.is_zero() || ttl > Duration::from_secs(INVITE_LIFE_MAX_S) {
+    if ttl < Duration::from_secs(1) || ttl > Duration::from_secs(INVITE_LIFE_MAX_S) {
         let days = INVITE_LIFE_MAX_S / (24 * 3_600);
         let message = format!("an invite is valid for a second at least and {days} days at most");
         return Err(Failure::new(Kind::BadRequest, message));

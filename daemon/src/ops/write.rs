@@ -10,9 +10,9 @@ use super::members::summarize;
 use super::token;
 use crate::engine::{Engine, State};
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
-use chinwag_base::limits::BATCH_OPS_MAX;
+use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::Op;
+use chinwag_crdt::{Op, Term};
 use chinwag_gossip::{self as gossip, Wait, Written};
 use chinwag_node::Reply;
 use chinwag_os::clock;
@@ -78,7 +78,19 @@ fn check_limits(ops: &[Op]) -> Result<(), Failure> {
     if ops.is_empty() {
         return Err(Failure::new(Kind::BadRequest, "a write needs at least one operation"));
     }
+    if let Some(index) = ops.iter().position(|op| !has_valid_ttl(op)) {
+        let message = format!("`ttl_ms` is between 1 and {TTL_MS_MAX}, which is ten years");
+        return Err(Failure::new(Kind::BadRequest, message).at(index));
+    }
     Ok(())
+}
+
+fn has_valid_ttl(op: &Op) -> bool {
+    match op {
+        Op::Lend { term: Term::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
+        Op::Lend { op, .. } | Op::If { op, .. } => has_valid_ttl(op),
+        _ => true,
+    }
 }
 
 /// Refuses a wait for more members than the overlay has, which could only time out.

@@ -6,7 +6,6 @@ use chinwag_api::{
     Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, WriteOp,
     WriteRequest,
 };
-use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{Op, Outcome, Term};
 use chinwag_gossip::Wait;
@@ -82,11 +81,7 @@ fn term_of(ttl_ms: Option<u64>, ephemeral: bool) -> Result<Option<Term>, Failure
     match (ttl_ms, ephemeral) {
         (None, false) => Ok(None),
         (None, true) => Ok(Some(Term::Life)),
-        (Some(1..=TTL_MS_MAX), false) => Ok(ttl_ms.map(Term::Ms)),
-        (Some(_), false) => Err(Failure::new(
-            Kind::BadRequest,
-            format!("`ttl_ms` is between 1 and {TTL_MS_MAX}, which is ten years"),
-        )),
+        (Some(ms), false) => Ok(Some(Term::Ms(ms))),
         (Some(_), true) => {
             Err(Failure::new(Kind::BadRequest, "an operation has `ttl_ms` or `ephemeral`, not both"))
         }
