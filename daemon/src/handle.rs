@@ -205,9 +205,15 @@ impl Handle {
         ops::status::health(&self.state).await
     }
 
-    /// The messages of [`health`](Self::health), without probing the disk: the service manager's polling must let it sleep.
-    pub(crate) async fn problems(&self) -> Vec<String> {
-        self.state.problems().await.iter().map(|problem| problem.message().to_owned()).collect()
+    /// Returns the member counts and the problems, for the service manager's status line and watchdog.
+    ///
+    /// It also succeeds on a former member, which a restart wouldn't help. It doesn't probe the disk, so that an idle disk can sleep.
+    pub(crate) async fn service_status(&self) -> Result<(Counts, Vec<String>), Failure> {
+        let stats = ops::status::NodeStats::query(&*self.state.engine().await?).await?;
+        Ok((
+            stats.members,
+            self.state.problems().await.iter().map(|problem| problem.message().to_owned()).collect(),
+        ))
     }
 
     /// Records the result of reloading the settings. A refusal is a health problem until a reload succeeds.

@@ -194,5 +194,6 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         assert_eq!(http_error(&bob, "GET", path, "").await, None, "{path}");
     }
     assert!(!bob.health().await.ok);
+    assert!(bob.service_status().await.is_ok(), "the watchdog still gets its keep-alive");
     tokio::join!(ada.stop(), bob.stop());
 }

@@ -27,9 +27,9 @@ pub(super) async fn report_status(daemon: &Handle) {
     }
     service::notify(Notification::Ready);
     let query = async || {
-        let counts = daemon.members().await.ok()?;
+        let (counts, problems) = daemon.service_status().await.ok()?;
         let overlay = daemon.overlay().await.ok()?.map(|credentials| credentials.name.to_string());
-        Some(status_line(overlay.as_deref(), &counts, &daemon.problems().await))
+        Some(status_line(overlay.as_deref(), &counts, &problems))
     };
     let interval = keep_alive_interval(service::watchdog_timeout());
     keep_alive(interval, query, |status| service::notify(Notification::Alive(status))).await;
