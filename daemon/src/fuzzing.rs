@@ -4,11 +4,11 @@
 //! form that needs no type of this crate: mostly written again, so that a target can compare. Nothing here is stable.
 
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
+use crate::store::members;
 use crate::store::state::OpenInvite;
 use crate::store::state::rows::Row;
 use chinwag_api::{Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
-use chinwag_membership::Record;
 use std::path::Path;
 
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
@@ -44,9 +44,10 @@ pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
     <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
 }
 
-/// A member's record in a row, written again.
-pub fn member_row(row: &[u8]) -> Option<Vec<u8>> {
-    Record::from_row(row).ok().map(|record| record.to_row())
+/// Decodes the file `members`, given without its first line, and encodes it again.
+pub fn members_file(bytes: &[u8]) -> Option<Vec<u8>> {
+    // After its first line, the file has the format of a row.
+    members::decode(&[members::HEADER, bytes].concat()).ok().map(|contents| contents.to_row())
 }
 
 /// A row of the book of invites, written again.
@@ -119,7 +120,7 @@ mod tests {
                 prop_assert!(frames.iter().all(|frame| (1..=of.frame_bytes_max()).contains(&frame.len())));
                 prop_assert_eq!(lane(of, &bytes, usize::MAX), (frames, goodbye));
             }
-            for read in [log_row, member_row, invite_row] {
+            for read in [log_row, members_file, invite_row] {
                 prop_assert_eq!(read(&bytes), None, "a checksum is not right by chance");
                 if let Some(written) = read(&row(&bytes)) {
                     prop_assert_eq!(read(&written), Some(written));

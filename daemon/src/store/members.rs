@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-const HEADER: &[u8] = b"chinwag members 1\n";
+pub(crate) const HEADER: &[u8] = b"chinwag members 1\n";
 /// Time until a snapshot that the disk has refused is written again.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
@@ -56,7 +56,7 @@ pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) ->
     path.parent().map_or(Ok(()), sync_dir)
 }
 
-fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
     let rest = bytes.strip_prefix(HEADER).ok_or("it doesn't begin as a members file of this version")?;
     let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is cut short")?;
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {

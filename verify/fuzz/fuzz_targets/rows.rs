@@ -14,7 +14,7 @@ fuzz_target!(|bytes: &[u8]| {
     let row = [&crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
     match which % 6 {
         0 => again(&row, fuzzing::log_row),
-        1 => again(&row, fuzzing::member_row),
+        1 => again(&row, fuzzing::members_file),
         2 => again(&row, fuzzing::invite_row),
         3 => {
             let held = codec::decode::<{ 1 << 20 }, Held>(bytes);
