@@ -1,7 +1,7 @@
 //! The daemon's private decoders, accessible to the fuzz targets in `verify/fuzz/` only.
 //!
-//! Each function hands bytes to the very code that reads them in a running daemon, and gives back what was read in a
-//! form that needs no type of this crate: mostly written again, so that a target can compare. Nothing here is stable.
+//! Each function passes its input to the decoder that a running daemon uses. Most encode the result again, so that a target can
+//! check the round trip without private types. This is not a stable interface.
 
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
 use crate::store::members;
@@ -16,7 +16,7 @@ pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
 pub use crate::store::data_dir::Credentials;
 
-/// What a multicast packet says to the members of an overlay. The inner `None` is a question.
+/// Decodes an mDNS packet for `overlay`. The inner `None` is a query.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {
     packet::read(bytes, &Service::of(overlay)).map(|message| match message {
         Message::Question => None,
@@ -24,22 +24,22 @@ pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Addr
     })
 }
 
-/// The packet that announces a member.
+/// Encodes the mDNS packet that announces a member.
 pub fn mdns_announcement(overlay: OverlayId, peer: NodeId, addresses: Vec<Address>) -> Vec<u8> {
     packet::announcement(&Service::of(overlay), "word", &Announcement { peer, addresses })
 }
 
-/// The packet that asks for members.
+/// Encodes the mDNS query for members.
 pub fn mdns_question(overlay: OverlayId) -> Vec<u8> {
     packet::question(&Service::of(overlay))
 }
 
-/// A row of the log, written again.
+/// Decodes a row of the log, and encodes it again.
 pub fn log_row(row: &[u8]) -> Option<Vec<u8>> {
     <(u64, chinwag_crdt::Row)>::from_row(row).ok().map(|row| row.to_row())
 }
 
-/// A piece of a cell, written again.
+/// Decodes a row with a piece of a cell, and encodes it again.
 pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
     <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
 }
@@ -50,39 +50,39 @@ pub fn members_file(bytes: &[u8]) -> Option<Vec<u8>> {
     members::decode(&[members::HEADER, bytes].concat()).ok().map(|contents| contents.to_row())
 }
 
-/// A row of the book of invites, written again.
+/// Decodes the row of an open invite, and encodes it again.
 pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
     OpenInvite::from_row(row).ok().map(|invite| invite.to_row())
 }
 
-/// A row of the index of records under its place, written again.
-pub fn record_row(place: &[u8], row: &[u8]) -> Option<Vec<u8>> {
-    crate::store::dht::read_row(place, row).ok().map(|held| held.to_row())
+/// Decodes a row of the DHT's index that is stored under `id`, and encodes it again.
+pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
+    crate::store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
 }
 
-/// The text of `overlay.toml`.
+/// Parses `overlay.toml`.
 pub fn credentials(text: &str) -> Result<Credentials, String> {
     Credentials::parse(text)
 }
 
-/// The text of `overlay.toml`, from what it says.
-pub fn papers_text(credentials: &Credentials) -> String {
+/// Formats `overlay.toml`.
+pub fn credentials_text(credentials: &Credentials) -> String {
     credentials.to_text()
 }
 
-/// The text of `config.toml`: whether it is one, or what is told to whoever wrote it.
+/// Parses `config.toml`, and returns the error that the user would see.
 pub fn config(text: &str) -> Result<(), Failure> {
     crate::config::File::parse(text, Path::new("config.toml")).map(|_| ())
 }
 
-/// Whether a text is a log filter.
+/// Whether `text` is a valid log filter.
 pub fn log_filter(text: &str) -> bool {
     crate::events::log::parse(text).is_ok()
 }
 
-/// How many writes a token names, and the token of them.
+/// Decodes a write token. Returns the number of its dots, and the token encoded again.
 pub fn token(text: &str) -> Option<(usize, String)> {
-    // Several have no token that is theirs.
+    // A list of tokens can't be encoded as one token.
     if text.contains(',') {
         return None;
     }
@@ -90,7 +90,7 @@ pub fn token(text: &str) -> Option<(usize, String)> {
     Some((dots.len(), crate::ops::token::encode(&dots).0))
 }
 
-/// The query of a request's path and query.
+/// Parses the query string of a request target.
 pub fn query<T: serde::de::DeserializeOwned>(path: &str) -> Option<T> {
     crate::http::parse_query(&path.parse().ok()?).ok()
 }
@@ -102,34 +102,34 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    /// The row of this body, with a checksum that is right.
+    /// Prefixes `body` with its checksum.
     fn row(body: &[u8]) -> Vec<u8> {
         [&crc32fast::hash(body).to_le_bytes(), body].concat()
     }
 
     proptest! {
-        /// What a short run of the fuzz targets looks for at length: bytes from outside are read or refused.
+        /// A quick version of the fuzz targets, for `cargo test`.
         #[test]
-        fn any_bytes_are_read_or_refused(
+        fn decoders_never_panic_on_arbitrary_input(
             bytes in vec(prop_oneof![any::<u8>(), 0..4_u8], 0..300),
             text in "(.{0,60}|[0-9a-f+-]{0,90}|[a-z_]{1,9} = .{0,20})",
             step in 1_usize..9,
         ) {
-            for of in Lane::ALL {
-                let (frames, goodbye) = lane(of, &bytes, step);
-                prop_assert!(frames.iter().all(|frame| (1..=of.frame_bytes_max()).contains(&frame.len())));
-                prop_assert_eq!(lane(of, &bytes, usize::MAX), (frames, goodbye));
+            for kind in Lane::ALL {
+                let (frames, goodbye) = lane(kind, &bytes, step);
+                prop_assert!(frames.iter().all(|frame| (1..=kind.frame_bytes_max()).contains(&frame.len())));
+                prop_assert_eq!(lane(kind, &bytes, usize::MAX), (frames, goodbye));
             }
             for read in [log_row, members_file, invite_row] {
-                prop_assert_eq!(read(&bytes), None, "a checksum is not right by chance");
-                if let Some(written) = read(&row(&bytes)) {
-                    prop_assert_eq!(read(&written), Some(written));
+                prop_assert_eq!(read(&bytes), None, "random bytes fail the checksum");
+                if let Some(encoded) = read(&row(&bytes)) {
+                    prop_assert_eq!(read(&encoded), Some(encoded));
                 }
             }
             let _ = (record_row(&[0; 32], &row(&bytes)), admission(&bytes));
             let _ = (credentials(&text), config(&text), log_filter(&text), query::<chinwag_api::KeysQuery>(&text));
-            if let Some((writes, token_again)) = token(&text) {
-                prop_assert_eq!(token(&token_again), Some((writes, token_again)));
+            if let Some((writes, encoded)) = token(&text) {
+                prop_assert_eq!(token(&encoded), Some((writes, encoded)));
             }
         }
     }

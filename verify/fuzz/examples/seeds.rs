@@ -591,8 +591,8 @@ mod daemon {
             [&NOW.unix_ms().to_be_bytes()[..], &[peer.len() as u8], &peer, &[4, 10, 0, 0, 1], b"a blob"]
                 .concat();
         choose("rows", "guest", 4, &guest);
-        let papers = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };
-        choose("rows", "papers", 5, fuzzing::papers_text(&papers).as_bytes());
+        let credentials = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };
+        choose("rows", "credentials", 5, fuzzing::credentials_text(&credentials).as_bytes());
 
         let text = "name = 'ada'\nlisten = ['[::1]:0', '/ip4/127.0.0.1/tcp/7171']\nopen = ['127.0.0.1']\n\
                     profile = 'fast'\nmdns = false\nlog = 'info'\nlog_format = 'json'\n";

@@ -13,20 +13,20 @@ fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     let row = [&crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
     match which % 6 {
-        0 => again(&row, fuzzing::log_row),
-        1 => again(&row, fuzzing::members_file),
-        2 => again(&row, fuzzing::invite_row),
+        0 => assert_round_trip(&row, fuzzing::log_row),
+        1 => assert_round_trip(&row, fuzzing::members_file),
+        2 => assert_round_trip(&row, fuzzing::invite_row),
         3 => {
             let held = codec::decode::<{ 1 << 20 }, Held>(bytes);
-            let place = held.map(|held| *held.key.id().as_bytes()).unwrap_or_default();
-            again(&row, |row| fuzzing::record_row(&place, row));
+            let id = held.map(|held| *held.key.id().as_bytes()).unwrap_or_default();
+            assert_round_trip(&row, |row| fuzzing::record_row(&id, row));
             assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row has one place");
         }
-        4 => again(&row, fuzzing::cell_row),
+        4 => assert_round_trip(&row, fuzzing::cell_row),
         _ => {
-            if let Some(papers) = text(bytes).and_then(|text| fuzzing::credentials(text).ok()) {
-                let written = fuzzing::papers_text(&papers);
-                assert_eq!(fuzzing::credentials(&written), Ok(papers));
+            if let Some(credentials) = text(bytes).and_then(|text| fuzzing::credentials(text).ok()) {
+                let written = fuzzing::credentials_text(&credentials);
+                assert_eq!(fuzzing::credentials(&written), Ok(credentials));
             }
             // A random row has a valid checksum once in four thousand million times.
             let _ = fuzzing::log_row(bytes);
@@ -34,7 +34,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
 });
 
-fn again(row: &[u8], read: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+fn assert_round_trip(row: &[u8], read: impl Fn(&[u8]) -> Option<Vec<u8>>) {
     let (written, held) = alloc::peak(|| read(row));
     assert_allocation(2 * row.len(), held);
     let Some(written) = written else { return };
