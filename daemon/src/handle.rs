@@ -222,7 +222,7 @@ impl Handle {
             None => self.state.reported().clear(ProblemKind::Config),
             Some(why) => self.state.reported().report(Problem::new(
                 ProblemKind::Config,
-                format!("the settings were read again and refused, the earlier ones stay in force: {why}"),
+                format!("the reloaded settings were refused, and the previous ones still apply: {why}"),
                 "correct the settings, then send the daemon SIGHUP",
             )),
         }

@@ -93,7 +93,7 @@ async fn every_bad_invite_is_told_apart() {
     elsewhere.overlay = OverlayHint::of(chinwag_base::OverlayId::from_bytes([7; 16]));
     let told = join("beta", &elsewhere.to_string()).await.exits(4);
     told.says("this daemon already belongs to overlay home")
-        .says("try: join with a second daemon, which has data of its own");
+        .says("try: join with a second daemon and its own data directory");
 
     // Nobody there.
     let away = alpha.invite().await;

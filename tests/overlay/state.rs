@@ -454,7 +454,7 @@ async fn a_token_that_is_none_or_that_nobody_brings_is_told() {
     {
         for line in [["get", "a"], ["keys", "a"], ["export", "a"]] {
             let told = ground.cli(["-n", "alpha", line[0], line[1], "--after", bad]).await.exits(2);
-            told.says("that is not a token of a write");
+            told.says("invalid write token");
         }
     }
     ground.type_in("-n alpha get a --timeout 1").await.exits(2).says("--after");
@@ -463,8 +463,8 @@ async fn a_token_that_is_none_or_that_nobody_brings_is_told() {
     let gamma = stranger.start("gamma").await;
     let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.0;
     let told = ground.type_in(&format!("-n beta get a --after {foreign} --timeout 0.3")).await.exits(5);
-    told.says("the write that this read should follow has not arrived within 300 ms")
-        .says("nothing is here of what 12D3")
+    told.says("the token's write has not arrived within 300 ms")
+        .says("none of the writes that 12D3")
         .says("try: chinwag -n beta members");
     // Of several the one that is lacking is named; what is here already is no matter.
     let told = ground.type_in(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
@@ -474,7 +474,7 @@ async fn a_token_that_is_none_or_that_nobody_brings_is_told() {
     assert_eq!(number, "0101", "the first write of this process life");
     let next = format!("{head}0202");
     let told = ground.type_in(&format!("-n beta get a --after {next} --timeout 0.1")).await.exits(5);
-    told.says("it is write 2 of alpha since it last started; those up to 1 are here");
+    told.says("it is write 2 of alpha since it last started; writes up to 1 have arrived");
     let waits = ground.cli(["-n", "beta", "get", "b", "--after", &next, "--timeout", "30"]);
     let (told, ()) = tokio::join!(waits, async {
         alpha.write(vec![set("b", "now")]).await.unwrap();

@@ -157,6 +157,6 @@ async fn a_read_follows_a_write_that_was_made_elsewhere() {
     let token = lone.write(vec![set("k", "v")]).await.unwrap().token.0;
     let told = ground.cli(["-n", "beta", "get", "k", "--after", &token, "--timeout", "0.2"]).await;
     told.exits(5).says("has not arrived");
-    ground.type_in("-n beta get k --after zz").await.exits(2).says("not a token");
+    ground.type_in("-n beta get k --after zz").await.exits(2).says("invalid write token");
     drop(beta);
 }

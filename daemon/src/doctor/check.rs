@@ -45,7 +45,7 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
 /// Checks a running daemon's store, and compares it with the replica in memory.
 pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Failure> {
     let guard = state.locks().check.clone().try_lock_owned().map_err(|_| {
-        Failure::new(Kind::Busy, "another check is under way").hint("try again when it has ended")
+        Failure::new(Kind::Busy, "another check is running").hint("try again when it has finished")
     })?;
     let unreadable = |why: String| Failure::new(Kind::Storage, "the store cannot be read").because(why);
     let engine = state.engine().await?;

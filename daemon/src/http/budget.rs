@@ -61,14 +61,15 @@ pub(super) async fn charge(budget: &ByteBudget, response: Response) -> Response 
         return response;
     }
     let Some(permit) = budget.try_reserve(usize::try_from(length).unwrap_or(usize::MAX)) else {
-        let failure = Failure::new(Kind::Busy, "too many answers wait for clients that do not read them");
+        let failure = Failure::new(Kind::Busy, "too many responses are waiting for clients to read them");
         return ApiError::from(failure.hint("try again in a moment")).into_response();
     };
     let (head, body) = response.into_parts();
     match axum::body::to_bytes(body, usize::MAX).await {
         Ok(bytes) => Response::from_parts(head, axum::body::Body::from(with_permit(bytes, permit))),
         Err(error) => {
-            let failure = Failure::new(Kind::Internal, "the answer has no end").because(error.to_string());
+            let failure =
+                Failure::new(Kind::Internal, "cannot buffer the response").because(error.to_string());
             ApiError::from(failure).into_response()
         }
     }
@@ -98,13 +99,12 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
             Ok(None) => return Ok(received),
             Ok(Some(Ok(chunk))) => chunk,
             Ok(Some(Err(error))) => {
-                return Err(
-                    Failure::new(Kind::BadRequest, "the request's body broke off").because(error.to_string())
-                );
+                return Err(Failure::new(Kind::BadRequest, "the request's body is incomplete")
+                    .because(error.to_string()));
             }
             Err(_) => {
                 let message = format!(
-                    "the next part of the request's body did not come within {} s",
+                    "the next part of the request's body did not arrive within {} s",
                     idle_timeout.as_secs()
                 );
                 return Err(Failure::new(Kind::BadRequest, message));
@@ -113,10 +113,10 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
         if received.bytes.len() + chunk.len() > API_BODY_BYTES_MAX {
             let message =
                 format!("a request's body has at most {API_BODY_BYTES_MAX} bytes, this one has more");
-            return Err(Failure::new(Kind::TooLarge, message).hint("several requests with less in each"));
+            return Err(Failure::new(Kind::TooLarge, message).hint("split it into several requests"));
         }
         let Some(permit) = budget.try_reserve(chunk.len()) else {
-            let message = format!("{API_REQUESTS_BYTES_MAX} bytes of requests are being worked on already");
+            let message = format!("{API_REQUESTS_BYTES_MAX} bytes of requests are already in progress");
             return Err(Failure::new(Kind::Busy, message).hint("try again in a moment"));
         };
         match &mut received._permit {

@@ -34,7 +34,7 @@ pub(super) async fn serve(listener: LocalListener, router: Router, events: Event
         let stream = match listener.accept().await {
             Ok(stream) => stream,
             Err(error) => {
-                events.emit(LogEvent::new(Level::Warn, "api.unaccepted").with("why", error.to_string()));
+                events.emit(LogEvent::new(Level::Warn, "api.accept_failed").with("why", error.to_string()));
                 sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
@@ -73,7 +73,7 @@ async fn serve_connection(stream: LocalStream, router: Router, events: &EventSin
         .max_buf_size(API_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(stream)), TowerToHyperService::new(router));
     if let Err(error) = connection.await {
-        events.emit(LogEvent::new(Level::Debug, "api.broken_off").with("why", error.to_string()));
+        events.emit(LogEvent::new(Level::Debug, "api.disconnected").with("why", error.to_string()));
     }
 }
 

@@ -53,7 +53,7 @@ type Labelled = Family<[(&'static str, String); 1], Gauge<f64, AtomicU64>>;
 fn register_process(registry: &mut Registry, uptime: Duration) {
     let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
     registry.register("build", "The daemon's version", build);
-    let help = "Since the daemon was started";
+    let help = "Time since the daemon started";
     registry.register_with_unit("uptime", help, Unit::Seconds, ConstGauge::new(uptime.as_secs_f64()));
 }
 
@@ -61,11 +61,15 @@ fn register_health(registry: &mut Registry, problems: &[ProblemKind]) {
     let mut gauge = |name: &str, help: &str, value: bool| {
         registry.register(name, help, ConstGauge::new(i64::from(value)));
     };
-    gauge("healthy", "1 if the daemon can do its work, as /healthz says it, else 0", problems.is_empty());
-    gauge("storage_healthy", "1 if the disk takes writes, else 0", !problems.contains(&ProblemKind::Storage));
+    gauge("healthy", "1 if /healthz reports no problem, else 0", problems.is_empty());
+    gauge(
+        "storage_healthy",
+        "1 if the disk accepts writes, else 0",
+        !problems.contains(&ProblemKind::Storage),
+    );
     gauge(
         "records_healthy",
-        "1 if the disk takes and gives DHT records, else 0",
+        "1 if DHT records can be written and read, else 0",
         !problems.contains(&ProblemKind::Records),
     );
 }
@@ -107,25 +111,25 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     registry.register("member_up", help, up);
     let help = "Time since each other member was last heard";
     registry.register_with_unit("member_silence", help, Unit::Seconds, silence);
-    let help = format!("How suspicious each observed member's silence is; down at {}", membership.phi_down());
+    let help = format!("Suspicion level (phi) of each monitored member; down at {}", membership.phi_down());
     registry.register("member_phi", help, phi);
     let seconds = Unit::Seconds;
-    let help = "The smoothed round trip to each observed member";
+    let help = "Smoothed round-trip time to each monitored member";
     registry.register_with_unit("member_round_trip", help, seconds.clone(), rtt);
-    let help = "After how long without an answer a ping to it counts as lost";
+    let help = "Ping timeout of each monitored member";
     registry.register_with_unit("member_timeout", help, seconds.clone(), rto);
-    let help = "How long each observed member admits to stall on the average";
+    let help = "Mean stall that each monitored member reports";
     registry.register_with_unit("member_stall", help, seconds.clone(), stall);
     registry.register("member_behind_entries", "Entries that each connected member lacks", behind);
     let loss = ConstGauge::new(membership.loss());
     registry.register_with_unit(
         "probe_loss",
-        "The part of this daemon's pings that fails",
+        "Fraction of this daemon's pings that fail",
         Unit::Ratios,
         loss,
     );
     let own = ConstGauge::new(membership.stall_mean().as_secs_f64());
-    registry.register_with_unit("stall", "How long this daemon admits to stall on the average", seconds, own);
+    registry.register_with_unit("stall", "Mean stall that this daemon reports", seconds, own);
     let connections = ConstGauge::new(membership.connected().count() as i64);
     registry.register("connections", "Members that are connected", connections);
 }
@@ -143,26 +147,30 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
         stats.in_sync.members,
     );
     gauge("writes_only_here", "Writes that no other member has acknowledged", stats.unreplicated_writes);
-    gauge("dht_records", "Records of the DHT that are here", stats.dht.records);
-    gauge("dht_handing_off_records", "Records that other owners are yet to get", stats.dht.handing_off);
+    gauge("dht_records", "DHT records stored on this node", stats.dht.records);
+    gauge(
+        "dht_handing_off_records",
+        "DHT records waiting for hand-off to other owners",
+        stats.dht.handing_off,
+    );
     let gossip = node.gossip();
-    gauge("log_rows", "Writes that are kept for members who lack them", gossip.replica().log_len() as u64);
+    gauge("log_rows", "Log entries kept for members that lack them", gossip.replica().log_len() as u64);
     gauge(
         "waits",
-        "Clients whose write is durable here and who wait for other members",
+        "Durable writes that wait for acknowledgements from other members",
         gossip.open_waits() as u64,
     );
     let mut gauge_bytes = |name: &str, help: &str, bytes: usize| {
         let value = ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX));
         registry.register_with_unit(name, help, Unit::Bytes, value);
     };
-    gauge_bytes("state", "Memory that the replicated state takes, about", gossip.replica().state_bytes());
-    gauge_bytes("state_max", "At how much of it this daemon takes no further writes", STATE_BYTES_MAX);
-    gauge_bytes("log", "Memory that the kept writes take, about", gossip.replica().log_bytes());
-    gauge_bytes("queue", "What waits for the disk", gossip.queued_bytes());
+    gauge_bytes("state", "Approximate memory of the replicated state", gossip.replica().state_bytes());
+    gauge_bytes("state_max", "Size of the state at which this daemon refuses writes", STATE_BYTES_MAX);
+    gauge_bytes("log", "Approximate memory of the log", gossip.replica().log_bytes());
+    gauge_bytes("queue", "Bytes that wait for the disk", gossip.queued_bytes());
     gauge_bytes(
         "dht",
-        "Bytes of the records that are here",
+        "Size of the DHT records stored on this node",
         usize::try_from(stats.dht.bytes).unwrap_or(usize::MAX),
     );
     registry.register(
@@ -173,8 +181,8 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
     let mut bytes = |name: &str, help: &str, value: u64| {
         registry.register_with_unit(name, help, Unit::Bytes, ConstCounter::new(value));
     };
-    bytes("received", "What members have sent", gauges.in_bytes);
-    bytes("sent", "What was sent to members", gauges.out_bytes);
+    bytes("received", "Bytes received from members", gauges.in_bytes);
+    bytes("sent", "Bytes sent to members", gauges.out_bytes);
 }
 
 fn register_events(registry: &mut Registry, reporter: &Reporter) {
@@ -182,5 +190,5 @@ fn register_events(registry: &mut Registry, reporter: &Reporter) {
     for (event, count) in reporter.counts() {
         events.get_or_create(&[("event", event)]).inc_by(count);
     }
-    registry.register("events", "Events by name, as the log and the API have them", events);
+    registry.register("events", "Events by name, as in the log and the API", events);
 }

@@ -187,7 +187,7 @@ async fn unknown_path(uri: Uri) -> ApiError {
         Some((_, endpoint)) => failure.hint(format!("{} {}", endpoint.method, endpoint.path)),
         None => failure,
     };
-    failure.hint(format!("GET {}    lists what there is", paths::V1)).into()
+    failure.hint(format!("GET {}    lists all paths", paths::V1)).into()
 }
 
 /// The router adds the header `Allow` to this response.

@@ -80,7 +80,7 @@ fn reset(message: String) -> Bytes {
 }
 
 fn missed_text(Missed(missed): Missed) -> String {
-    format!("this reader is too slow, and {missed} events were left out")
+    format!("this client reads too slowly, and has missed {missed} events")
 }
 
 /// The state of one client's watch.

@@ -185,7 +185,7 @@ fn expiry_after(ttl_ms: Option<u64>) -> Result<Option<WallTime>, Failure> {
         Some(ms @ 1..=TTL_MS_MAX) => Ok(Some(clock::wall().plus_ms(ms))),
         Some(_) => {
             Err(Failure::new(Kind::BadRequest, "`expires_ms` is between a millisecond and a hundred years")
-                .hint("leave it out to keep the record without an end"))
+                .hint("omit it for a record that never expires"))
         }
     }
 }

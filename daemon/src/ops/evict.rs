@@ -53,7 +53,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let after_ms = started.elapsed().as_millis() as u64;
     if !dry_run {
         engine.store_roll().await.map_err(|why| {
-            let message = format!("{name} is out, but this machine could not store that");
+            let message = format!("{name} is evicted, but this machine could not store the eviction");
             Failure::new(Kind::Storage, message)
                 .because(why)
                 .hint("free space on the disk, and evict it again")
@@ -81,7 +81,7 @@ fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failur
     if OverlayId::of_root(&code.0.id()) != overlay.overlay() {
         return Err(Failure::new(
             Kind::BadRequest,
-            format!("this is the root code of another overlay than {}", overlay.name),
+            format!("this root code doesn't belong to {}", overlay.name),
         ));
     }
     Ok(code)
@@ -127,7 +127,7 @@ fn sign_changes(
             overlay.name
         );
         return Err(Failure::new(Kind::NotAdmin, message)
-            .because("an admin evicts only members that stand below it")
+            .because("an admin can evict only members of a lower rank")
             .hint(format!(
                 "with the root code of the overlay, on any machine: chinwag evict {name} --root"
             )));

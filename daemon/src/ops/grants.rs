@@ -139,7 +139,7 @@ fn new_terms(
             Err(invalid(format!("{name} is a guest, and an admin can't be one"))
                 .hint(format!("chinwag grant {name} --role admin --forever")))
         }
-        Some(end) if end <= now => Err(invalid(format!("{name} was a guest, and its time is over"))
+        Some(end) if end <= now => Err(invalid(format!("{name} was a guest, and its grant has expired"))
             .hint(format!("chinwag grant {name} --role {role} --for 30d"))),
         _ => Ok((role, until)),
     }
@@ -148,7 +148,7 @@ fn new_terms(
 /// Refuses an expiry for an admin's grant: the overlay could be left without an admin.
 pub(super) fn check_expiry(role: Role, for_s: Option<u64>) -> Result<(), Failure> {
     match (role, for_s) {
-        (Role::Admin, Some(_)) => Err(Failure::new(Kind::BadRequest, "an admin's membership has no end")),
+        (Role::Admin, Some(_)) => Err(Failure::new(Kind::BadRequest, "an admin's grant can't expire")),
         _ => Ok(()),
     }
 }

@@ -73,7 +73,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
             addresses: addresses::select(&addresses),
         }),
         Ok(false) => {
-            let message = format!("{INVITES_MAX} invites are still valid, and there can be no more");
+            let message = format!("{INVITES_MAX} invites are still valid, which is the limit");
             Err(Failure::new(Kind::Busy, message).hint("wait until some have expired"))
         }
         Err(why) => Err(Failure::new(Kind::Storage, "the invite could not be stored").because(why)),
@@ -86,7 +86,7 @@ fn check_limits(uses: u32, ttl: Duration) -> Result<(), Failure> {
     }
     if ttl < Duration::from_secs(1) || ttl > Duration::from_secs(INVITE_LIFE_MAX_S) {
         let days = INVITE_LIFE_MAX_S / (24 * 3_600);
-        let message = format!("an invite is valid for a second at least and {days} days at most");
+        let message = format!("an invite must expire after 1 second to {days} days");
         return Err(Failure::new(Kind::BadRequest, message));
     }
     Ok(())
@@ -110,7 +110,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
     }
     if !engine.authorizer().roll().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
-            .because("it has stored so many removals that those of further members might not fit")
+            .because("its access list has no capacity to record the removal of more members")
             .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
     }
     Ok(())

@@ -85,7 +85,7 @@ impl Join<'_> {
         let inviter = identify_inviter(engine.keypair(), &self.invite, self.timeout).await?;
         if inviter == engine.id() {
             return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
-                .hint("run the same command on the machine that is to join"));
+                .hint("run the same command on the machine that should join"));
         }
         engine.seed(inviter, self.invite.addresses.clone());
         self.finish(inviter, self.invite.addresses.first().copied()).await
@@ -198,7 +198,7 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
 /// The error for creating an overlay on a daemon that already belongs to one.
 pub(crate) fn has_overlay(credentials: &Credentials) -> Failure {
     Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
-        .hint("a daemon with a data directory of its own: --data DIR")
+        .hint("start a second daemon with its own data directory: --data DIR")
 }
 
 /// The error for an invite to another overlay than the daemon's.
@@ -210,8 +210,8 @@ pub(crate) fn wrong_overlay(data_dir: &DataDir, credentials: &Credentials, invit
         Kind::HasOverlay,
         format!("this daemon already belongs to overlay {own}, and the invite is to {other}"),
     )
-    .hint("join with a second daemon, which has data of its own: --data DIR")
-    .hint(format!("give {own} up here, then join again: chinwag stop && mv {dir} {dir}-old"))
+    .hint("join with a second daemon and its own data directory: --data DIR")
+    .hint(format!("abandon {own} on this machine, then join again: chinwag stop && mv {dir} {dir}-old"))
 }
 
 /// The error for a joining daemon that has keys: they could overwrite the overlay's values on all members.

@@ -7,7 +7,7 @@ use chinwag_api::{Failure, Kind, LabCut};
 pub(crate) async fn cut(state: &State, cut: LabCut) -> Result<LabCut, Failure> {
     let engine = state.member_engine().await?;
     if !state.config().lab {
-        return Err(Failure::new(Kind::Refused, "only the daemons of a lab can be cut off")
+        return Err(Failure::new(Kind::Refused, "only the daemons of a lab can be partitioned")
             .because("this one was not started by `chinwag lab`")
             .hint("chinwag lab 5"));
     }

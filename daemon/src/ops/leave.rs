@@ -78,7 +78,7 @@ fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
     match error {
         LeaveError::NoSuccessor(sole_copies) => refused(
             Kind::Refused,
-            "no other member is online that can take over: a writer that is no guest and isn't leaving",
+            "no other member is online that can take over: it must be a writer, not a guest, and not leaving",
             sole_copies,
         ),
         LeaveError::Timeout(sole_copies) => {

@@ -34,8 +34,7 @@ async fn resolve_exact(engine: &Engine, member: String, command: &str) -> Result
     let found = engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await?;
     match (found, member.parse::<NodeId>()) {
         (Ok(found), _) if is_prefix(&member, &found.name) => {
-            let message =
-                format!("to {command} a member takes its whole name, not {}", member.escape_debug());
+            let message = format!("{command} needs the member's full name, not {}", member.escape_debug());
             Err(Failure::new(Kind::BadRequest, message).hint(format!("chinwag {command} {}", found.name)))
         }
         (Ok(ReachMember { name, id, .. }), _) => Ok(NamedNode { name, id }),

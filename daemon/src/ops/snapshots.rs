@@ -177,7 +177,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         keys += page.cells.len() as u64;
         if bytes > SNAPSHOTS_BYTES_MAX {
             return Err(snapshot_failed(format!(
-                "all keys take more than {} MiB",
+                "the snapshot would exceed {} MiB",
                 SNAPSHOTS_BYTES_MAX >> 20
             )));
         }
@@ -219,7 +219,7 @@ fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
 }
 
 fn snapshot_failed(why: String) -> Failure {
-    Failure::new(Kind::Storage, "no snapshot could be taken").because(why)
+    Failure::new(Kind::Storage, "cannot take a snapshot").because(why)
 }
 
 fn hash_of(path: &Path) -> io::Result<blake3::Hash> {

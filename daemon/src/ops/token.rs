@@ -44,7 +44,7 @@ fn decode_ranges(tokens: &Token) -> Result<Vec<DotRange>, Failure> {
     for token in tokens.0.split(',') {
         let range = decode_one(token).ok_or_else(|| {
             let excerpt: String = printable(token).chars().take(100).collect();
-            Failure::new(Kind::BadRequest, "that is not a token of a write").because(format!("`{excerpt}`"))
+            Failure::new(Kind::BadRequest, "invalid write token").because(format!("`{excerpt}`"))
         })?;
         // A write that changed nothing has no dots.
         ranges.extend(range);
@@ -67,7 +67,7 @@ pub(super) async fn wait_until_visible(
     let dots: Vec<Dot> = writes.iter().flat_map(dots_of).collect();
     if dots.len() > AWAITED_DOTS_MAX {
         return Err(Failure::new(Kind::TooLarge, "the tokens name too many writes").because(format!(
-            "a read follows at most {AWAITED_DOTS_MAX} operations, these are {}",
+            "a read can wait for at most {AWAITED_DOTS_MAX} operations, and these tokens name {}",
             dots.len()
         )));
     }
@@ -76,13 +76,16 @@ pub(super) async fn wait_until_visible(
     match engine.call(move |request| Input::Await { request, token: dots, until }).await? {
         Reply::Visible(Some(true)) => return Ok(()),
         Reply::Visible(None) => {
-            return Err(Failure::new(Kind::Busy, format!("{WAITS_MAX} reads wait for writes already")));
+            return Err(Failure::new(
+                Kind::Busy,
+                format!("{WAITS_MAX} reads are already waiting for writes"),
+            ));
         }
         _ => {}
     }
     let failure = Failure::new(
         Kind::Timeout,
-        format!("the write that this read should follow has not arrived within {} ms", timeout.as_millis()),
+        format!("the token's write has not arrived within {} ms", timeout.as_millis()),
     );
     let missing = describe_missing(engine, writes).await?;
     Err(missing.into_iter().fold(failure, Failure::because).hint("chinwag members"))
@@ -96,13 +99,13 @@ async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<
         let describe = |(replica, first, last): &DotRange| {
             let writer = reporter.name(&replica.node);
             match clock.base(*replica) {
-                0 => format!("nothing is here of what {writer} wrote since it last started"),
+                0 => format!("none of the writes that {writer} made since it last started has arrived"),
                 base if base < *first => {
                     format!(
-                        "it is write {last} of {writer} since it last started; those up to {base} are here"
+                        "it is write {last} of {writer} since it last started; writes up to {base} have arrived"
                     )
                 }
-                _ => format!("a part of it is here; it is write {last} of {writer} since it last started"),
+                _ => format!("part of it has arrived; it is write {last} of {writer} since it last started"),
             }
         };
         missing.take(LISTED_MAX).map(describe).collect()

@@ -45,7 +45,7 @@ fn examine_interface(link: &LinkStatus) -> Finding {
         return Finding::warning("multicast", format!("not possible on {ip}: {why}"), route);
     }
     if *sent > 0 && *own == 0 {
-        let message = format!("{sent} packets were sent on {ip}, and none came back");
+        let message = format!("{sent} packets were sent on {ip}, and none was looped back");
         return Finding::warning(
             "multicast",
             message,

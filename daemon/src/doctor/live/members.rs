@@ -112,7 +112,7 @@ pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>)
         .take(NAMED_MAX)
         .collect();
     (!stuck.is_empty()).then(|| {
-        let message = format!("connected, and no state arrives from {}", stuck.join(", "));
+        let message = format!("connected, but no state arrives from {}", stuck.join(", "));
         let hint = "chinwag doctor there: a slow disk, a busy machine or a network that drops packets";
         Finding::warning("state", message, hint)
     })

@@ -71,6 +71,6 @@ fn parse_id(text: &str) -> Result<Id, Failure> {
     // A record id has the same text form as a blob hash.
     let id: Result<BlobHash, _> = text.parse();
     id.map(|id| Id::from_bytes(*id.as_bytes())).map_err(|_| {
-        Failure::new(Kind::BadRequest, "`after` is not valid").hint("pass the `next` of the page before")
+        Failure::new(Kind::BadRequest, "`after` is not valid").hint("pass the `next` of the previous page")
     })
 }

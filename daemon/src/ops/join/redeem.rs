@@ -39,14 +39,14 @@ fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
             Kind::InviteUnknown,
             format!("the daemon at {} does not know this invite", format_sockets(tried)),
         )
-        .because("it was made by another daemon, or has ended: long ago, or when a member was evicted")
+        .because("it was made by another daemon, has expired long ago, or was revoked by an eviction")
         .hint(new_invite),
         RedeemError::Failed(DialFailure::Denied(reason)) => {
             Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
         }
         RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => Failure::new(
             Kind::InviteForeign,
-            format!("another node than the inviter answers at {}", format_sockets(tried)),
+            format!("a node other than the inviter answers at {}", format_sockets(tried)),
         )
         .because(error.to_string())
         .hint(new_invite),
