@@ -1,23 +1,25 @@
-//! The only crate that gives a node sockets, a disk, a clock, entropy and tokio.
+//! Runs a chinwag node with real sockets, a disk, a clock and tokio.
 //!
-//! [`Daemon::start`] takes a [`Config`] and gives a [`Handle`]: what `chinwagd`, `chinwag up`, the tests and programs
-//! that embed a daemon all use.
+//! [`Daemon::start`] takes a [`Config`] and returns a [`Handle`]. `chinwagd`, `chinwag up` and programs that embed a daemon all
+//! start it this way; see `examples/embed.rs`.
 //!
-//! ```text
-//!            HTTP on a Unix socket            other daemons (QUIC, TCP)
-//!                     │                                  │
-//!    ┌────────────────▼───────────────┐   ┌──────────────▼─────────────┐
-//!    │ api: handlers, event streams   │   │ network: admission, lanes  │
-//!    └────────────────┬───────────────┘   └──────────────┬─────────────┘
-//!                     │ commands                         │ frames, connections
-//!                ┌────▼──────────────────────────────────▼────┐
-//!                │ driver: the one task that owns the Node    │──► observe: logs, events, watch
-//!                └────────────────────┬───────────────────────┘
-//!                                     │ batches
-//!                      ┌──────────────▼─────────────┐
-//!                      │ storage: one writer thread │
-//!                      └────────────────────────────┘
-//! ```
+//! # Layers
+//!
+//! Each module imports only those that are listed before it. All calls to the operating system are in the crate `chinwag-os`.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `store` | the data directory: keys, credentials, members, replicated state, DHT records |
+//! | `config` | settings from flags, environment variables and `config.toml` |
+//! | `events` | the path of every event to the log and to subscribers; the members' history |
+//! | `net` | connections to peers, admission, NAT traversal, mDNS, Kademlia |
+//! | `engine` | the driver task that owns the node, and the `State` that outlives it |
+//! | `ops` | the operations, with their rules: membership, role and limits |
+//! | `doctor` | the checks of `chinwag doctor` and `chinwag check` |
+//! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
+//! | `http` | the HTTP API: routes to `ops`, event streams, metrics |
+//! | `handle` | the library's interface to `ops`: [`Daemon`] and [`Handle`] |
+//! | `process` | the program `chinwagd`: signals, detaching, reloading, the service manager |
 
 pub mod config;
 pub mod doctor;
