@@ -67,7 +67,7 @@ fn events_of_the_daemon_have_one_path() {
     assert!(bypasses("tracing::warn!(%error);") && bypasses(r#"tracing::debug!(event = "a.b");"#));
     assert!(!bypasses(r#"use tracing::Event; tracing::debug!(%peer, "no circuit");"#));
     for path in tree::files(&root().join("daemon/src")) {
-        let is_exempt = path.ends_with("daemon/src/events/mod.rs") || path.ends_with("tests.rs");
+        let is_exempt = path.ends_with("daemon/src/events/sink.rs") || path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", shown(&path));
     }

@@ -398,7 +398,7 @@ impl Driver {
                 self.announce(now);
             }
             NetEvent::Moved => {
-                self.reporter.tell(clock::wall(), LogEvent::new(Level::Info, "network.changed"), None);
+                self.reporter.emit(LogEvent::new(Level::Info, "network.changed"));
                 self.mapper.iter().for_each(Mapper::on_moved);
                 self.handle(now, Membership::Moved);
             }
@@ -407,7 +407,7 @@ impl Driver {
                 let row = LogEvent::new(Level::Debug, "connection.closed")
                     .with("peer", self.reporter.name(&peer))
                     .with("reason", reason.to_string());
-                self.reporter.tell(clock::wall(), row, None);
+                self.reporter.emit(row);
                 // The relay may have ended it. If the peer has, the relay notices that by its own connection.
                 let reason =
                     if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
@@ -421,11 +421,7 @@ impl Driver {
                 self.handle(now, Membership::DialFailed { peer, why: dial_failure(why) });
             }
             NetEvent::ListenerFailed(why) => {
-                self.reporter.tell(
-                    clock::wall(),
-                    LogEvent::new(Level::Warn, "listener.failed").with("why", why),
-                    None,
-                );
+                self.reporter.emit(LogEvent::new(Level::Warn, "listener.failed").with("why", why));
             }
             NetEvent::Listening(addresses) => {
                 self.addresses.send_replace(addresses.clone());
@@ -440,7 +436,7 @@ impl Driver {
                 if let Some(address) = address {
                     row = row.with("address", address.to_string());
                 }
-                self.reporter.tell(clock::wall(), row, None);
+                self.reporter.emit(row);
             }
         }
     }
@@ -453,7 +449,7 @@ impl Driver {
         if let Route::Relay(relay) = path.route {
             row = row.with("relay", self.reporter.name(&relay));
         }
-        self.reporter.tell(clock::wall(), row.with("dialled", path.dialled), None);
+        self.reporter.emit(row.with("dialled", path.dialled));
     }
 
     fn take_path(&mut self, now: Moment, peer: NodeId, path: Path) {
@@ -543,7 +539,7 @@ impl Driver {
         let now = clock::now();
         match command {
             Command::Recover(gossip, rows) => {
-                rows.into_iter().for_each(|row| self.reporter.tell(clock::wall(), row, None));
+                rows.into_iter().for_each(|row| self.reporter.emit(row));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.turn.acknowledged = Some(AcknowledgedClocks::new(self.node.gossip(), now));
                 self.drain();

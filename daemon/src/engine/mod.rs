@@ -138,15 +138,15 @@ impl Engine {
 
         let mut reporter = Reporter::new(keypair.id(), name.clone(), log.clone(), config.log_private);
         let members = match &credentials {
-            Some(credentials) => stored_members(data_dir, credentials, &mut reporter)?,
+            Some(credentials) => stored_members(data_dir, credentials, &reporter)?,
             None => StoredMembers::default(),
         };
         for (path, why) in missing {
             let row = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
-            reporter.tell(clock::wall(), row.with("why", why), None);
+            reporter.emit(row.with("why", why));
         }
         for row in quarantined(&held.bad_rows) {
-            reporter.tell(clock::wall(), row, None);
+            reporter.emit(row);
         }
 
         let (report, stored) = mpsc::unbounded_channel();
@@ -163,11 +163,7 @@ impl Engine {
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
-                    reporter.tell(
-                        clock::wall(),
-                        LogEvent::new(Level::Info, "gateway.deferred").with("why", why),
-                        None,
-                    );
+                    reporter.emit(LogEvent::new(Level::Info, "gateway.deferred").with("why", why));
                 }
                 None
             }
@@ -488,7 +484,7 @@ impl Engine {
 fn stored_members(
     data_dir: &DataDir,
     credentials: &Credentials,
-    reporter: &mut Reporter,
+    reporter: &Reporter,
 ) -> Result<StoredMembers, Failure> {
     let path = data_dir.members_path();
     if let Some(members) = members_file::read(&path, credentials.overlay())? {
@@ -498,7 +494,7 @@ fn stored_members(
     if is_lost {
         let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
         let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
-        reporter.tell(clock::wall(), row.with("why", why), None);
+        reporter.emit(row.with("why", why));
     }
     let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
     members_file::write(&path, credentials.overlay(), &members).map_err(|e| {

@@ -1,6 +1,6 @@
 //! Converts the rows of a daemon's log into observations for the simulator's checkers.
 //!
-//! The names of events and fields are those of `daemon/src/events/reporter/mod.rs`. The daemons run with `--log-private`, which adds
+//! The names of events and fields are those of `daemon/src/events/reporter/describe.rs`. The daemons run with `--log-private`, which adds
 //! values and generations. Rows that no checker needs are skipped. The last rows of a killed
 //! process may be missing.
 

@@ -1,6 +1,7 @@
 //! What the log says of a member beyond its state: that it is new, and for how long it was missing.
 
-use super::{LogEvent, millis};
+use super::describe::millis;
+use crate::events::LogEvent;
 use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::{Moment, NodeId};

@@ -66,7 +66,7 @@ fn shown(replica: &Replica) -> Leaves {
 /// A daemon's replica, and a page that follows its changes.
 struct Watched {
     replica: Replica,
-    reporter: Reporter,
+    feed: ChangeFeed,
     mirror: Leaves,
 }
 
@@ -74,18 +74,17 @@ impl Watched {
     fn new(seed: u8) -> Self {
         let node = Keypair::from_secret([seed; 32]).id();
         let replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
-        let reporter = Reporter::new(node, "alpha".parse().unwrap(), EventSink::in_memory(), false);
-        Watched { replica, reporter, mirror: Leaves::new() }
+        Watched { replica, feed: ChangeFeed::default(), mirror: Leaves::new() }
     }
 
     fn told(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
-        let mut seen = Vec::new();
+        let (mut seen, names) = (Vec::new(), Names::default());
         for change in &changes {
             let from = self.replica.me().node;
-            seen.extend(self.reporter.applied(NOW, change, Path::Joined { from }, 0, &self.replica));
+            seen.extend(self.feed.applied(NOW, change, Path::Joined { from }, 0, &self.replica, &names));
         }
         for (key, stored) in self.replica.take_toggled() {
-            seen.extend(self.reporter.toggled(NOW, &key, &stored, &self.replica));
+            seen.extend(self.feed.toggled(NOW, &key, &stored, &self.replica, &names));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
         prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, told as {:?}", changes, seen);

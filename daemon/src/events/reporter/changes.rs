@@ -1,0 +1,153 @@
+//! Converts changes of the replica into the changes that `GET /v1/watch` sends.
+
+use super::hidden::Hidden;
+use crate::events::names::Names;
+use crate::store::convert::cell_kind;
+use chinwag_api::{Bytes, CellKind, Change, Count, What};
+use chinwag_base::limits::CHANGE_WAS_BYTES_MAX;
+use chinwag_base::{Key, WallTime};
+use chinwag_crdt::{Kind, Read, Replica};
+use chinwag_gossip::Path;
+
+#[derive(Debug, Default)]
+pub(super) struct ChangeFeed {
+    hidden: Hidden,
+}
+
+impl ChangeFeed {
+    /// What a client sees of an applied entry or cell.
+    pub(super) fn applied(
+        &mut self,
+        at: WallTime,
+        change: &chinwag_crdt::Change,
+        path: Path,
+        age_ms: u64,
+        replica: &Replica,
+        names: &Names,
+    ) -> Vec<Change> {
+        let instead = self.hidden.applied(change, replica);
+        let visible = instead.as_deref().unwrap_or(std::slice::from_ref(change));
+        visible.iter().flat_map(|change| changes(at, change, path, age_ms, replica, names)).collect()
+    }
+
+    /// What a client sees when values are hidden or shown again. That is this member's decision, so it is the origin.
+    pub(super) fn toggled(
+        &mut self,
+        at: WallTime,
+        key: &Key,
+        stored: &[Read],
+        replica: &Replica,
+        names: &Names,
+    ) -> Vec<Change> {
+        let visible = self.hidden.toggled(key, stored, replica);
+        let changes = visible.iter().flat_map(|change| changes(at, change, Path::Local, 0, replica, names));
+        changes.map(|change| Change { origin: names.label(&replica.me().node), ..change }).collect()
+    }
+}
+
+/// What a client sees of a change. All that a commit makes visible becomes visible at once, so where concurrent writes met,
+/// the value is the one that `replica` shows now.
+fn changes(
+    at: WallTime,
+    change: &chinwag_crdt::Change,
+    path: Path,
+    age_ms: u64,
+    replica: &Replica,
+    names: &Names,
+) -> Vec<Change> {
+    use chinwag_crdt::What as From;
+    let mut was: Vec<Bytes> = Vec::new();
+    let (mut is_concurrent, mut deleted) = (false, None);
+    let whats = match &change.what {
+        From::Set { value, was: replaced, concurrent: false, .. } => {
+            was = replaced.iter().map(Bytes::from).collect();
+            vec![What::Set { value: value.into() }]
+        }
+        From::Set { value, was: replaced, .. } => {
+            is_concurrent = true;
+            vec![merged(replica, &change.key, replaced.iter().chain([value]), &mut was)]
+        }
+        From::Deleted { kind: Kind::Register, was: gone, survives: true } => {
+            is_concurrent = true;
+            vec![merged(replica, &change.key, gone, &mut was)]
+        }
+        From::Deleted { kind: Kind::Set, was: gone, survives: true } => {
+            gone.iter().map(|element| What::Rm { value: element.into() }).collect()
+        }
+        From::Deleted { kind: Kind::Flag, .. } => vec![What::Disable {}],
+        From::Deleted { kind, was: gone, .. } => {
+            // A later write of the same commit may have begun it anew, and has a change of its own.
+            deleted = Some(cell_kind(*kind));
+            was = gone.iter().map(Bytes::from).collect();
+            vec![What::Del {}]
+        }
+        From::Incremented { by, total } => vec![What::Incr { by: Count(*by), count: Count(*total) }],
+        // Increments that the reset had not seen are left.
+        From::Reset { taken, total } if replica.kinds(&change.key).contains(&Kind::Counter) => {
+            vec![What::Incr { by: Count(taken.saturating_neg()), count: Count(*total) }]
+        }
+        From::Reset { .. } => vec![What::Del {}],
+        From::Added { element } => vec![What::Add { value: element.into() }],
+        From::Removed { element } => vec![What::Rm { value: element.into() }],
+        From::Enabled => vec![What::Enable {}],
+        From::NoEffect => return Vec::new(),
+    };
+    let mut room = CHANGE_WAS_BYTES_MAX;
+    was.retain(|value| {
+        let fits = value.as_bytes().len() <= room;
+        room = if fits { room - value.as_bytes().len() } else { 0 };
+        fits
+    });
+    let origin = match (change.dot, path) {
+        (Some(dot), _) => names.label(&dot.replica.node),
+        (None, Path::Joined { from }) => names.label(&from),
+        (None, _) => String::new(),
+    };
+    let kinds: Vec<CellKind> = replica.kinds(&change.key).into_iter().map(cell_kind).collect();
+    let told = |what: What| Change {
+        at_unix_ms: at.unix_ms(),
+        key: change.key.root_str().to_owned(),
+        field: change.key.fields().map(str::to_owned).collect(),
+        beside: kinds.iter().copied().filter(|kind| ![what.kind(), deleted].contains(&Some(*kind))).collect(),
+        what,
+        origin: origin.clone(),
+        age_ms,
+        // Where there are several changes, it is empty.
+        was: std::mem::take(&mut was),
+        concurrent: is_concurrent,
+        position: None,
+    };
+    whats.into_iter().map(told).collect()
+}
+
+/// What a register shows now that concurrent writes have met in it. The values that it does not show are added to `was`.
+fn merged<'a>(
+    replica: &Replica,
+    key: &Key,
+    gone: impl IntoIterator<Item = &'a chinwag_base::Value>,
+    was: &mut Vec<Bytes>,
+) -> What {
+    let reads = match replica.get(key) {
+        Some(Read::Conflict(reads)) => reads,
+        read => read.into_iter().collect(),
+    };
+    let register = reads.into_iter().find_map(|read| match read {
+        Read::Register { value, siblings } => Some((value, siblings)),
+        _ => None,
+    });
+    let (winner, siblings) = register.map_or_else(Default::default, |(value, all)| (Some(value), all));
+    for value in gone.into_iter().cloned().chain(siblings.into_iter().map(|sibling| sibling.value)) {
+        let bytes = Bytes::from(&value);
+        if Some(value) != winner && !was.contains(&bytes) {
+            was.push(bytes);
+        }
+    }
+    match winner {
+        Some(value) => What::Merge { value: (&value).into() },
+        // A later write of the same commit has deleted it.
+        None => What::Del {},
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,292 @@
+//! The log event for each event of the node. The book's chapter on monitoring lists the names and fields.
+
+use super::effect::op;
+use crate::events::LogEvent;
+use crate::events::names::Names;
+use crate::store::convert::dot_text;
+use chinwag_api::TracePath;
+use chinwag_api::event::Level;
+use chinwag_base::{Incarnation, NodeId};
+use chinwag_dht::Event as Record;
+use chinwag_gossip::{Event as Gossip, Path};
+use chinwag_membership::Event as Membership;
+use chinwag_node::Event;
+use serde_json::{Value, json};
+
+pub(super) const WRITE_APPLIED: &str = "write.applied";
+
+pub(super) struct Describer<'a> {
+    names: &'a Names,
+    is_private: bool,
+}
+
+impl<'a> Describer<'a> {
+    /// With `is_private`, events include values, generations and incarnations.
+    pub(super) fn new(names: &'a Names, is_private: bool) -> Self {
+        Describer { names, is_private }
+    }
+
+    fn name(&self, id: &NodeId) -> String {
+        self.names.label(id)
+    }
+
+    pub(super) fn describe(&self, event: &Event) -> LogEvent {
+        match event {
+            Event::Membership(event) => self.membership(event),
+            Event::Gossip(event) => self.gossip(event),
+            Event::Dht(event) => self.record(event),
+            Event::FrameRefused { from, lane, why } => LogEvent::new(Level::Warn, "frame.refused")
+                .with("peer", self.name(from))
+                .with("lane", format!("{lane:?}").to_lowercase())
+                .with("why", why.to_string()),
+        }
+    }
+
+    fn refused(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> LogEvent {
+        LogEvent::new(Level::Warn, event).with("peer", self.name(from)).with("why", why.to_string())
+    }
+
+    fn record(&self, event: &Record) -> LogEvent {
+        let about = |level, name, key: &chinwag_dht::RecordKey| {
+            LogEvent::new(level, name).with("key", key.to_string())
+        };
+        match event {
+            Record::Refused { from, key, why } => {
+                let by = from.map_or_else(|| "kademlia".to_owned(), |from| self.name(&from));
+                about(Level::Warn, "record.refused", key).with("peer", by).with("why", why.as_str())
+            }
+            Record::Damaged { key, why } => {
+                about(Level::Error, "record.damaged", key).with("why", why.as_str())
+            }
+            Record::Repaired { key } => about(Level::Info, "record.repaired", key),
+            Record::Irreparable { key } => about(Level::Error, "record.irreparable", key),
+            Record::ReadRepaired { key, owners } => {
+                about(Level::Debug, "record.read_repaired", key).with("owners", *owners as u64)
+            }
+            Record::HandedOff { to, records } => LogEvent::new(Level::Debug, "record.handed_off")
+                .with("to", self.name(to))
+                .with("records", *records as u64),
+            Record::Dropped { records } => {
+                LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
+            }
+            Record::Expired { records } => {
+                LogEvent::new(Level::Debug, "record.expired").with("records", *records as u64)
+            }
+        }
+    }
+
+    fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> LogEvent {
+        LogEvent::about(level, event, id, self.names)
+            .with_some("inc", self.is_private.then(|| incarnation.get()))
+    }
+
+    fn membership(&self, event: &Membership) -> LogEvent {
+        match event {
+            Membership::Alive { id, generation, incarnation, .. } => {
+                let row = self.member(Level::Info, "member.alive", id, incarnation);
+                row.with_some("generation", self.is_private.then(|| generation.to_string()))
+            }
+            Membership::Tagged { id, tags, .. } => {
+                let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                LogEvent::new(Level::Info, "member.tagged")
+                    .with("name", self.name(id))
+                    .with("tags", tags.join(" "))
+            }
+            Membership::Suspect { id, incarnation, by, phi, .. } => self
+                .member(Level::Warn, "member.suspect", id, incarnation)
+                .with("phi", tenths(*phi))
+                .with("by", self.name(by)),
+            Membership::Down { id, incarnation, by, phi, unverified, .. } => self
+                .member(Level::Warn, "member.down", id, incarnation)
+                .with("phi", tenths(*phi))
+                .with("by", self.name(by))
+                .with_some("unverified", unverified.then_some(true)),
+            Membership::Stopped { id, .. } => LogEvent::about(Level::Info, "member.stopped", id, self.names),
+            Membership::Granted { name, role, .. } => LogEvent::new(Level::Info, "member.granted")
+                .with("name", name.to_string())
+                .with("role", role.to_string()),
+            Membership::Evicted { name, by, .. } => LogEvent::new(Level::Warn, "member.evicted")
+                .with("name", name.to_string())
+                .with("by", self.name(by)),
+            Membership::Left { name, .. } => {
+                LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
+            }
+            Membership::Expired { name, .. } => {
+                LogEvent::new(Level::Info, "member.expired").with("name", name.as_str())
+            }
+            Membership::SelfRefuted { incarnation } => {
+                LogEvent::new(Level::Info, "self.refuted").with("inc", incarnation.get())
+            }
+            Membership::SelfStalled { ms } => {
+                LogEvent::new(Level::Info, "self.stalled").with("lasted_ms", *ms)
+            }
+            Membership::NameConflict { name, first, second } => {
+                LogEvent::new(Level::Warn, "member.name_conflict")
+                    .with("name", name.as_str())
+                    .with("first", first.short())
+                    .with("second", second.short())
+            }
+            Membership::Conflict { generation } => {
+                LogEvent::new(Level::Error, "self.conflict").with("generation", generation.to_string())
+            }
+            Membership::Outdated { generation } => {
+                LogEvent::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
+            }
+            Membership::RecordRefused { from, about, why } => LogEvent::new(Level::Warn, "record.refused")
+                .with("peer", self.name(from))
+                .with("name", self.name(about))
+                .with("why", why.to_string()),
+            Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
+            Membership::Knocked { peer } => {
+                LogEvent::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
+            }
+            Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
+            Membership::Diverged { peer, digest } => LogEvent::new(Level::Debug, "view.diverged")
+                .with("peer", self.name(peer))
+                .with("digest", short(digest)),
+        }
+    }
+
+    fn gossip(&self, event: &Gossip) -> LogEvent {
+        match event {
+            Gossip::Applied { change, path, age_ms } => {
+                let (path, from) = arrival(*path);
+                let row = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
+                // A whole cell does not show which write removed something.
+                let row = match change.dot {
+                    Some(dot) => row.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot)),
+                    None => row,
+                };
+                let row = row.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
+                let row = if self.is_private { row.with_effect(&change.what) } else { row };
+                match from {
+                    Some(peer) => row.with("from", self.name(&peer)),
+                    None => row,
+                }
+            }
+            Gossip::Toggled { key, .. } => {
+                LogEvent::new(Level::Trace, "lease.toggled").with("key", key.to_string())
+            }
+            Gossip::ExchangeDone { peer, equal, sent, received, after } => {
+                let level = if *equal { Level::Trace } else { Level::Debug };
+                LogEvent::new(level, "sync.round")
+                    .with("peer", self.name(peer))
+                    .with("equal", *equal)
+                    .with("sent", *sent)
+                    .with("received", *received)
+                    .with("took_ms", millis(after))
+            }
+            Gossip::ExchangeAbandoned { peer, why } => LogEvent::new(Level::Debug, "sync.abandoned")
+                .with("peer", self.name(peer))
+                .with("why", format!("{why:?}").to_lowercase()),
+            Gossip::Partial { digest, members, missing } => LogEvent::new(Level::Info, "sync.partial")
+                .with("members", *members)
+                .with("of", members + missing.len())
+                .with_names("missing", missing, self.names)
+                .with("digest", short(digest)),
+            Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::new(Level::Warn, "sync.stuck")
+                .with("peer", self.name(peer))
+                .with("they_lack", *they_lack)
+                .with("we_lack", *we_lack)
+                .with("lasted_ms", millis(after)),
+            Gossip::CatchUpBegan => LogEvent::new(Level::Debug, "sync.began"),
+            Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
+                let level = if (*received, *sent) == (0, 0) { Level::Debug } else { Level::Info };
+                LogEvent::new(level, "sync.done")
+                    .with_names("peer", peers, self.names)
+                    .with("received", *received)
+                    .with("sent", *sent)
+                    .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
+                    .with("took_ms", millis(after))
+            }
+            Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
+                .with("members", *members)
+                .with("of", *members)
+                .with("digest", short(digest))
+                .with("after_ms", millis(after)),
+            Gossip::Diverged { digest } => {
+                LogEvent::new(Level::Debug, "diverged").with("digest", short(digest))
+            }
+            Gossip::Behind { peer, ops } => {
+                LogEvent::new(Level::Debug, "behind").with("peer", self.name(peer)).with("ops", *ops)
+            }
+            Gossip::Corrupt { peer, ours, theirs } => LogEvent::new(Level::Error, "state.corrupt")
+                .with("peer", self.name(peer))
+                .with("ours", short(ours))
+                .with("theirs", short(theirs)),
+            Gossip::ClockAhead { peer, ms } => {
+                LogEvent::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
+            }
+            Gossip::EntryRefused { from, dot, why } => LogEvent::new(Level::Warn, "entry.refused")
+                .with("peer", self.name(from))
+                .with("dot", dot_text(dot))
+                .with("why", why.as_str()),
+            Gossip::CellsComing { from, cells, of } => {
+                let row = LogEvent::new(Level::Info, "state.coming").with("peer", self.name(from));
+                let row = row.with("cells", *cells);
+                match of {
+                    Some(of) => row.with("of", *of),
+                    None => row,
+                }
+            }
+            Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "state.came")
+                .with("peer", self.name(from))
+                .with("cells", *cells)
+                .with("took_ms", millis(after)),
+            Gossip::CellsLost { keys } => {
+                let some: Vec<String> = keys.iter().take(16).map(|key| key.to_string()).collect();
+                LogEvent::new(Level::Error, "cells.lost")
+                    .with("count", keys.len())
+                    .with("keys", some.join(" "))
+            }
+            Gossip::Replaced { from, keys, overwritten } => {
+                // After each long absence there are newer values.
+                let level = if *keys > 0 { Level::Warn } else { Level::Info };
+                let row = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
+                row.with("keys", *keys).with("overwritten", *overwritten)
+            }
+            Gossip::CellsRefused { from, why } => self.refused("state.refused", from, why),
+            Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
+                .with("author", self.name(&dot.replica.node))
+                .with("dot", dot_text(dot)),
+            Gossip::Skipped { from, to } => {
+                LogEvent::new(Level::Warn, "writes.skipped").with("from", *from).with("to", *to)
+            }
+            Gossip::CheckpointFailed { cells, why } => LogEvent::new(Level::Error, "checkpoint.failed")
+                .with("cells", *cells)
+                .with("why", why.as_str()),
+            Gossip::MessageRefused { from, why } => self.refused("frame.refused", from, why),
+            Gossip::Overflow { from, entries } => LogEvent::new(Level::Warn, "entries.dropped")
+                .with("peer", self.name(from))
+                .with("entries", *entries),
+            Gossip::StorageFailed { entries, why } => LogEvent::new(Level::Error, "storage.failed")
+                .with("entries", *entries)
+                .with("why", why.as_str()),
+        }
+    }
+}
+
+/// How a write arrived, and from which member.
+pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
+    match path {
+        Path::Local => (TracePath::Local, None),
+        Path::Pushed { by } => (TracePath::Pushed, Some(by)),
+        Path::Relayed { by } => (TracePath::Relayed, Some(by)),
+        Path::Synced { from } => (TracePath::Synced, Some(from)),
+        Path::Joined { from } => (TracePath::Joined, Some(from)),
+    }
+}
+
+/// A digest as `status` and `members` show it.
+fn short(digest: &chinwag_base::Digest) -> String {
+    format!("{digest:#}")
+}
+
+fn tenths(phi: f64) -> Value {
+    json!((phi * 10.0).round() / 10.0)
+}
+
+/// Milliseconds, rounded to tenths.
+pub(super) fn millis(duration: &std::time::Duration) -> Value {
+    json!((duration.as_secs_f64() * 10_000.0).round() / 10.0)
+}
