@@ -86,7 +86,7 @@ impl LogsArgs {
     /// Shows what a daemon has left in its data directory.
     fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), End> {
         let none_runs = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
-        let events = daemon::kept_events(data).map_err(|error| {
+        let events = daemon::stored_events(data).map_err(|error| {
             none_runs().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
         })?;
         let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);

@@ -169,7 +169,7 @@ impl Driver {
                 self.progress.begin(TASK_STUCK_MS);
                 self.handle(now, Input::Wall(clock::wall()));
                 lock(&self.gauges).sample(now);
-                self.recorder.look(now, clock::wall(), &self.node);
+                self.recorder.sample(now, clock::wall(), &self.node);
                 self.follow_replication(now);
                 self.reporter.check_silence(now, clock::wall(), &self.node);
                 self.cancel_abandoned(now);
@@ -199,7 +199,7 @@ impl Driver {
             if self.node.next_deadline().is_some_and(|d| d <= now) {
                 self.handle(now, Input::Tick);
             }
-            self.reporter.follow(clock::wall, self.node.gossip());
+            self.reporter.track_replication(clock::wall, self.node.gossip());
             self.reporter.flush(now, clock::wall, &self.node);
             if self.turn.is_superseded {
                 return self.stop(StopReason::Superseded).await;
@@ -683,12 +683,12 @@ impl Driver {
             chinwag_node::Event::Membership(
                 chinwag_membership::Event::Alive { id, name, .. }
                 | chinwag_membership::Event::Stopped { id, name },
-            ) => self.reporter.knows(*id, name),
+            ) => self.reporter.learn_name(*id, name),
             _ => {}
         }
         let wall = clock::wall();
-        self.recorder.event(wall, event);
-        self.reporter.node_event(clock::now(), wall, event, &self.node);
+        self.recorder.on_event(wall, event);
+        self.reporter.on_event(clock::now(), wall, event, &self.node);
     }
 
     fn send(&mut self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) {

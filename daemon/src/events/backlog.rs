@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 /// The latest events. Debug events have room of their own, so that they don't displace the others.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    lasting: Queue,
+    persistent: Queue,
     debug: Queue,
     /// The number of the next event.
     next: u64,
@@ -29,54 +29,54 @@ pub(super) struct Backlog {
 
 #[derive(Debug, Default)]
 struct Queue {
-    events: VecDeque<Kept>,
+    events: VecDeque<Entry>,
     bytes: usize,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Kept {
-    number: u64,
+pub(super) struct Entry {
+    serial: u64,
     at_unix_ms: u64,
     level: Level,
-    told: EncodedEvent,
+    encoded: EncodedEvent,
 }
 
 impl Backlog {
-    /// Keeps an event, encoded as `told`, unless it is at `trace`.
-    pub(super) fn push(&mut self, event: &NodeEvent, told: EncodedEvent) {
+    /// Keeps an event, encoded as `encoded`, unless it is at `trace`.
+    pub(super) fn push(&mut self, event: &NodeEvent, encoded: EncodedEvent) {
         let (queue, bytes_max) = match event.level {
             Level::Trace => return,
             Level::Debug => (&mut self.debug, BACKLOG_DEBUG_BYTES_MAX),
-            Level::Info | Level::Warn | Level::Error => (&mut self.lasting, BACKLOG_BYTES_MAX),
+            Level::Info | Level::Warn | Level::Error => (&mut self.persistent, BACKLOG_BYTES_MAX),
         };
-        queue.bytes += told.frame().len();
-        queue.events.push_back(Kept {
-            number: self.next,
+        queue.bytes += encoded.frame().len();
+        queue.events.push_back(Entry {
+            serial: self.next,
             at_unix_ms: event.at_unix_ms,
             level: event.level,
-            told,
+            encoded,
         });
         self.next += 1;
         while queue.bytes > bytes_max
             && let Some(oldest) = queue.events.pop_front()
         {
-            queue.bytes -= oldest.told.frame().len();
+            queue.bytes -= oldest.encoded.frame().len();
         }
     }
 
     /// The events from `level` up since a time, oldest first.
     pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<EncodedEvent> {
-        let all = self.lasting.events.iter().chain(&self.debug.events);
-        let mut found: Vec<&Kept> =
-            all.filter(|kept| kept.level >= level && kept.at_unix_ms >= since.unix_ms()).collect();
-        found.sort_by_key(|kept| kept.number);
-        found.into_iter().map(|kept| kept.told.clone()).collect()
+        let all = self.persistent.events.iter().chain(&self.debug.events);
+        let mut found: Vec<&Entry> =
+            all.filter(|entry| entry.level >= level && entry.at_unix_ms >= since.unix_ms()).collect();
+        found.sort_by_key(|entry| entry.serial);
+        found.into_iter().map(|entry| entry.encoded.clone()).collect()
     }
 
     /// The events for the file, from the number `first` on.
-    pub(super) fn lasting_from(&self, first: u64) -> Vec<Kept> {
-        let events = &self.lasting.events;
-        events.range(events.partition_point(|kept| kept.number < first)..).cloned().collect()
+    pub(super) fn persistent_from(&self, first: u64) -> Vec<Entry> {
+        let events = &self.persistent.events;
+        events.range(events.partition_point(|entry| entry.serial < first)..).cloned().collect()
     }
 }
 
@@ -95,13 +95,13 @@ impl BacklogFile {
     pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
         let text = read_bytes(&path).unwrap_or_default();
         let mut backlog = Backlog::default();
-        parse(&text).for_each(|event| backlog.push(&event, EncodedEvent::of_event(&event)));
+        parse(&text).for_each(|event| backlog.push(&event, EncodedEvent::from_event(&event)));
         let bytes = text.ends_with(b"\n").then_some(text.len());
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }
 
     /// Appends the new events, which `events_from` returns by their first number. After a failure the next call writes all.
-    pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Kept>) {
+    pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Entry>) {
         let new = events_from(self.next);
         if new.is_empty() {
             return;
@@ -118,7 +118,7 @@ impl BacklogFile {
             }
         };
         self.bytes = bytes;
-        self.next = written.last().map_or(self.next, |last| last.number + 1);
+        self.next = written.last().map_or(self.next, |last| last.serial + 1);
     }
 
     fn replace(&self, text: &str) -> io::Result<()> {
@@ -130,8 +130,8 @@ impl BacklogFile {
     }
 }
 
-fn lines(events: &[Kept]) -> String {
-    events.iter().flat_map(|kept| [kept.told.json(), "\n"]).collect()
+fn lines(events: &[Entry]) -> String {
+    events.iter().flat_map(|entry| [entry.encoded.json(), "\n"]).collect()
 }
 
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {

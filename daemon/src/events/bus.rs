@@ -58,11 +58,11 @@ impl EncodedEvent {
         }
     }
 
-    pub(crate) fn of_event(event: &NodeEvent) -> Self {
+    pub(crate) fn from_event(event: &NodeEvent) -> Self {
         EncodedEvent::new(&event.event, encode(EVENT, event, None))
     }
 
-    fn of_change(change: &Change) -> Self {
+    fn from_change(change: &Change) -> Self {
         EncodedEvent::new(&change.key, encode(CHANGE, change, change.position.as_ref()))
     }
 }
@@ -72,22 +72,22 @@ impl EncodedEvent {
 enum Item {
     Encoded(EncodedEvent),
     /// A change that had no watcher. A watcher that resumes encodes it.
-    Plain(Arc<Change>),
+    Unencoded(Arc<Change>),
 }
 
 impl Item {
-    fn into_told(self) -> EncodedEvent {
+    fn into_encoded(self) -> EncodedEvent {
         match self {
-            Item::Encoded(told) => told,
-            Item::Plain(change) => EncodedEvent::of_change(&change),
+            Item::Encoded(item) => item,
+            Item::Unencoded(change) => EncodedEvent::from_change(&change),
         }
     }
 
     /// Its approximate memory.
     fn bytes(&self) -> usize {
         match self {
-            Item::Encoded(told) => size_of::<EncodedEvent>() + told.subject.len() + told.frame.len(),
-            Item::Plain(change) => {
+            Item::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
+            Item::Unencoded(change) => {
                 let names = change.field.iter().chain([&change.key]).map(String::len);
                 let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
                 size_of::<Change>() + names.chain(values).map(|len| size_of::<String>() + len).sum::<usize>()
@@ -99,25 +99,25 @@ impl Item {
 /// The latest changes, or events. Clones share them.
 #[derive(Debug, Clone)]
 struct Ring {
-    kept: Arc<Mutex<Kept>>,
-    news: watch::Sender<()>,
+    buffer: Arc<Mutex<Buffer>>,
+    wakeup: watch::Sender<()>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct Buffer {
     /// How many there have been: the place after the latest.
     count: u64,
-    told: VecDeque<Item>,
+    items: VecDeque<Item>,
     bytes: usize,
-    told_max: usize,
+    items_max: usize,
     bytes_max: usize,
 }
 
 /// A place in a ring, and all that comes after it.
 #[derive(Debug)]
 pub struct Subscription {
-    kept: Arc<Mutex<Kept>>,
-    news: watch::Receiver<()>,
+    buffer: Arc<Mutex<Buffer>>,
+    wakeup: watch::Receiver<()>,
     next: u64,
 }
 
@@ -126,52 +126,52 @@ pub struct Subscription {
 pub struct Missed(pub u64);
 
 impl Ring {
-    fn new(told_max: usize, bytes_max: usize) -> Self {
-        let kept = Kept { count: 0, told: VecDeque::new(), bytes: 0, told_max, bytes_max };
-        Ring { kept: Arc::new(Mutex::new(kept)), news: watch::Sender::new(()) }
+    fn new(items_max: usize, bytes_max: usize) -> Self {
+        let buffer = Buffer { count: 0, items: VecDeque::new(), bytes: 0, items_max, bytes_max };
+        Ring { buffer: Arc::new(Mutex::new(buffer)), wakeup: watch::Sender::new(()) }
     }
 
-    /// Adds what `tell` makes of its place.
-    fn push(&self, tell: impl FnOnce(u64) -> Item) {
-        let mut kept = lock(&self.kept);
-        kept.count += 1;
-        let told = tell(kept.count);
-        kept.bytes += told.bytes();
-        kept.told.push_back(told);
-        while kept.told.len() > kept.told_max || kept.bytes > kept.bytes_max {
-            let Some(oldest) = kept.told.pop_front() else { break };
-            kept.bytes -= oldest.bytes();
+    /// Adds what `publish_set` makes of its place.
+    fn push(&self, item_at: impl FnOnce(u64) -> Item) {
+        let mut buffer = lock(&self.buffer);
+        buffer.count += 1;
+        let item = item_at(buffer.count);
+        buffer.bytes += item.bytes();
+        buffer.items.push_back(item);
+        while buffer.items.len() > buffer.items_max || buffer.bytes > buffer.bytes_max {
+            let Some(oldest) = buffer.items.pop_front() else { break };
+            buffer.bytes -= oldest.bytes();
         }
-        drop(kept);
-        self.news.send_replace(());
+        drop(buffer);
+        self.wakeup.send_replace(());
     }
 
-    fn read_from(&self, place: u64) -> Subscription {
-        Subscription { kept: self.kept.clone(), news: self.news.subscribe(), next: place }
+    fn subscribe_at(&self, offset: u64) -> Subscription {
+        Subscription { buffer: self.buffer.clone(), wakeup: self.wakeup.subscribe(), next: offset }
     }
 
-    fn read(&self) -> Subscription {
+    fn subscribe(&self) -> Subscription {
         // Listening first, so that a ring that is kept for its readers alone misses nothing from here on.
-        let mut reader = self.read_from(0);
-        reader.next = lock(&self.kept).count;
-        reader
+        let mut subscription = self.subscribe_at(0);
+        subscription.next = lock(&self.buffer).count;
+        subscription
     }
 
-    fn has_readers(&self) -> bool {
-        self.news.receiver_count() > 0
+    fn has_subscribers(&self) -> bool {
+        self.wakeup.receiver_count() > 0
     }
 
     fn clear(&self) {
-        let mut kept = lock(&self.kept);
-        kept.told = VecDeque::new();
-        kept.bytes = 0;
+        let mut buffer = lock(&self.buffer);
+        buffer.items = VecDeque::new();
+        buffer.bytes = 0;
     }
 }
 
-impl Kept {
+impl Buffer {
     /// The place of the oldest that is kept.
     fn oldest(&self) -> u64 {
-        self.count - self.told.len() as u64
+        self.count - self.items.len() as u64
     }
 }
 
@@ -179,11 +179,11 @@ impl Subscription {
     /// The next one, as soon as there is one. `None` when the daemon has ended. Cancelling it loses nothing.
     pub async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         loop {
-            self.news.mark_unchanged();
+            self.wakeup.mark_unchanged();
             if let Some(next) = self.try_next() {
                 return Some(next);
             }
-            if self.news.changed().await.is_err() {
+            if self.wakeup.changed().await.is_err() {
                 return self.try_next();
             }
         }
@@ -191,17 +191,17 @@ impl Subscription {
 
     /// The next one, if there is one already.
     pub fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
-        let kept = lock(&self.kept);
-        let oldest = kept.oldest();
+        let buffer = lock(&self.buffer);
+        let oldest = buffer.oldest();
         if self.next < oldest {
             let missed = Missed(oldest - self.next);
             self.next = oldest;
             return Some(Err(missed));
         }
-        let told = kept.told.get(usize::try_from(self.next - oldest).ok()?)?.clone();
+        let item = buffer.items.get(usize::try_from(self.next - oldest).ok()?)?.clone();
         self.next += 1;
-        drop(kept);
-        Some(Ok(told.into_told()))
+        drop(buffer);
+        Some(Ok(item.into_encoded()))
     }
 
     /// How many there were before the next one.
@@ -213,29 +213,29 @@ impl Subscription {
 /// All that is told to clients as it happens. Cloning is cheap.
 #[derive(Debug, Clone)]
 pub(crate) struct EventBus {
-    life: u64,
+    run_id: u64,
     changes: Ring,
     /// For each level the events from that level up, so that debug events don't make a reader of others fall behind.
     events: [Ring; Level::ALL.len()],
 }
 
 /// Where a watcher that comes back reads on, or why it must start over.
-pub(crate) type Resumed = Result<Subscription, String>;
+pub(crate) type Resumption = Result<Subscription, String>;
 
 impl EventBus {
-    /// `life` is drawn anew at each start.
-    pub(crate) fn new(life: u64) -> Self {
+    /// `run_id` is drawn anew at each start.
+    pub(crate) fn new(run_id: u64) -> Self {
         EventBus {
-            life,
+            run_id,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
         }
     }
 
     /// Publishes an event of this level to its present readers. Only [`EventSink`](crate::events::EventSink) calls it.
-    pub(crate) fn tell(&self, level: Level, event: &EncodedEvent) {
+    pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
         for ring in &self.events[..=level as usize] {
-            if ring.has_readers() {
+            if ring.has_subscribers() {
                 ring.push(|_| Item::Encoded(event.clone()));
             } else {
                 ring.clear();
@@ -244,61 +244,62 @@ impl EventBus {
     }
 
     /// Publishes changes.
-    pub(crate) fn tell_changes(&self, changes: impl IntoIterator<Item = Change>) {
+    pub(crate) fn publish_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
                 change.position = Some(self.position(count));
-                if self.changes.has_readers() {
-                    Item::Encoded(EncodedEvent::of_change(&change))
+                if self.changes.has_subscribers() {
+                    Item::Encoded(EncodedEvent::from_change(&change))
                 } else {
-                    Item::Plain(Arc::new(change))
+                    Item::Unencoded(Arc::new(change))
                 }
             });
         }
     }
 
     /// Whether an event of this level has a reader.
-    pub(crate) fn has_event_readers(&self, level: Level) -> bool {
-        self.events[..=level as usize].iter().any(Ring::has_readers)
+    pub(crate) fn has_event_subscribers(&self, level: Level) -> bool {
+        self.events[..=level as usize].iter().any(Ring::has_subscribers)
     }
 
     /// Events of this level and above, from here on.
     pub(crate) fn events(&self, level: Level) -> Subscription {
-        self.events[level as usize].read()
+        self.events[level as usize].subscribe()
     }
 
     /// Changes from here on.
     pub(crate) fn changes(&self) -> Subscription {
-        self.changes.read()
+        self.changes.subscribe()
     }
 
     /// Changes after `position`.
     ///
     /// # Errors
     /// If it is no position.
-    pub(crate) fn changes_after(&self, position: &Position) -> Result<Resumed, Failure> {
+    pub(crate) fn changes_after(&self, position: &Position) -> Result<Resumption, Failure> {
         let bad = || Failure::new(Kind::BadRequest, "that is no position in a watch");
-        let (life, count) = position.0.split_once('.').ok_or_else(bad)?;
+        let (run_id, count) = position.0.split_once('.').ok_or_else(bad)?;
         let is_plain = |text: &str| !text.starts_with('+');
-        let life =
-            Some(life).filter(|l| l.len() == 16 && is_plain(l)).and_then(|l| u64::from_str_radix(l, 16).ok());
+        let run_id = Some(run_id)
+            .filter(|l| l.len() == 16 && is_plain(l))
+            .and_then(|l| u64::from_str_radix(l, 16).ok());
         let count = Some(count).filter(|count| is_plain(count)).and_then(|count| count.parse::<u64>().ok());
-        let (life, count) = life.zip(count).ok_or_else(bad)?;
-        let kept = lock(&self.changes.kept);
-        let (now, oldest) = (kept.count, kept.oldest());
-        drop(kept);
-        Ok(if life != self.life || count > now {
-            Err("the position is of another life of this daemon, or of another daemon".into())
+        let (run_id, count) = run_id.zip(count).ok_or_else(bad)?;
+        let buffer = lock(&self.changes.buffer);
+        let (now, oldest) = (buffer.count, buffer.oldest());
+        drop(buffer);
+        Ok(if run_id != self.run_id || count > now {
+            Err("the position is from another run of this daemon, or from another daemon".into())
         } else if count < oldest {
             Err(format!("{} changes came since, and {} are kept", now - count, now - oldest))
         } else {
-            Ok(self.changes.read_from(count))
+            Ok(self.changes.subscribe_at(count))
         })
     }
 
     /// The position after so many changes.
     pub(crate) fn position(&self, count: u64) -> Position {
-        Position(format!("{:016x}.{count}", self.life))
+        Position(format!("{:016x}.{count}", self.run_id))
     }
 }
 
@@ -312,7 +313,7 @@ mod tests {
         NodeEvent { at_unix_ms: 1, level: Level::Info, event: "write.applied".into(), fields }
     }
 
-    fn tell(listeners: &EventBus, value: &str) {
+    fn publish_set(bus: &EventBus, value: &str) {
         let change = Change {
             at_unix_ms: 1,
             key: "k".into(),
@@ -325,94 +326,94 @@ mod tests {
             beside: Vec::new(),
             position: None,
         };
-        listeners.tell_changes(Some(change));
-        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
+        bus.publish_changes(Some(change));
+        bus.publish(Level::Info, &EncodedEvent::from_event(&event()));
         // An event without a change has no position.
-        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
+        bus.publish(Level::Info, &EncodedEvent::from_event(&event()));
     }
 
     /// What a reader finds now: values, and how many it has missed.
-    fn read(reader: &mut Subscription) -> Vec<String> {
-        let told = std::iter::from_fn(|| reader.try_next());
-        let text = |told: Result<EncodedEvent, Missed>| match told {
-            Ok(told) => match serde_json::from_str::<Change>(told.json()).unwrap().what {
+    fn read(subscription: &mut Subscription) -> Vec<String> {
+        let item = std::iter::from_fn(|| subscription.try_next());
+        let text = |item: Result<EncodedEvent, Missed>| match item {
+            Ok(item) => match serde_json::from_str::<Change>(item.json()).unwrap().what {
                 What::Set { value } => value.as_text().unwrap().to_owned(),
                 other => panic!("{other:?}"),
             },
             Err(Missed(count)) => format!("missed {count}"),
         };
-        told.map(text).collect()
+        item.map(text).collect()
     }
 
-    fn after(listeners: &EventBus, position: &Position) -> Result<Vec<String>, String> {
-        listeners.changes_after(position).unwrap().map(|mut reader| read(&mut reader))
+    fn after(bus: &EventBus, position: &Position) -> Result<Vec<String>, String> {
+        bus.changes_after(position).unwrap().map(|mut subscription| read(&mut subscription))
     }
 
     #[test]
-    fn a_watcher_that_comes_back_reads_on_and_nothing_twice() {
-        let listeners = EventBus::new(0xabc);
-        let mut start = listeners.changes();
-        let position = listeners.position(start.offset());
+    fn a_resumed_watch_gets_each_later_change_once() {
+        let bus = EventBus::new(0xabc);
+        let mut start = bus.changes();
+        let position = bus.position(start.offset());
         assert_eq!(position.0, "0000000000000abc.0");
-        ["a", "b", "c"].iter().for_each(|value| tell(&listeners, value));
-        assert_eq!(after(&listeners, &position), Ok(vec!["a".into(), "b".into(), "c".into()]));
+        ["a", "b", "c"].iter().for_each(|value| publish_set(&bus, value));
+        assert_eq!(after(&bus, &position), Ok(vec!["a".into(), "b".into(), "c".into()]));
         let first = start.try_next().unwrap().unwrap();
         let change: Change = serde_json::from_str(first.json()).unwrap();
-        assert_eq!(after(&listeners, &change.position.unwrap()), Ok(vec!["b".into(), "c".into()]));
+        assert_eq!(after(&bus, &change.position.unwrap()), Ok(vec!["b".into(), "c".into()]));
         assert!(first.frame().ends_with(b"\nid: 0000000000000abc.1\n\n"));
         let bare = String::from_utf8(first.frame_without_position().to_vec()).unwrap();
         assert!(bare.contains(r#""value":"a""#) && !bare.contains("abc.1"), "{bare}");
-        let last = listeners.position(3);
-        let mut here = listeners.changes_after(&last).unwrap().unwrap();
+        let last = bus.position(3);
+        let mut here = bus.changes_after(&last).unwrap().unwrap();
         assert_eq!(read(&mut here), [""; 0]);
-        tell(&listeners, "d");
+        publish_set(&bus, "d");
         assert_eq!(read(&mut here), ["d"]);
     }
 
     #[test]
-    fn a_reader_that_stands_still_learns_how_much_it_missed() {
-        let listeners = EventBus::new(7);
-        let mut slow = listeners.changes();
-        let start = listeners.position(0);
+    fn a_slow_subscriber_gets_the_number_of_missed_changes() {
+        let bus = EventBus::new(7);
+        let mut slow = bus.changes();
+        let start = bus.position(0);
         for n in 0..WATCH_KEPT_MAX {
-            tell(&listeners, &n.to_string());
+            publish_set(&bus, &n.to_string());
         }
-        assert_eq!(after(&listeners, &start).unwrap().len(), WATCH_KEPT_MAX);
-        tell(&listeners, "one more");
-        let why = after(&listeners, &start).unwrap_err();
+        assert_eq!(after(&bus, &start).unwrap().len(), WATCH_KEPT_MAX);
+        publish_set(&bus, "one more");
+        let why = after(&bus, &start).unwrap_err();
         assert_eq!(why, format!("{} changes came since, and {WATCH_KEPT_MAX} are kept", WATCH_KEPT_MAX + 1));
         assert_eq!(read(&mut slow)[..2], ["missed 1", "1"]);
     }
 
     /// However many watchers there are, and wherever they stand, what is kept for them stays within its bound.
     #[test]
-    fn watchers_that_do_not_read_share_one_bounded_ring() {
-        let listeners = EventBus::new(7);
+    fn stalled_subscribers_share_one_bounded_ring() {
+        let bus = EventBus::new(7);
         let mut watchers = Vec::new();
         let large = "v".repeat(64 * 1024);
         for _ in 0..1_000 {
-            watchers.push((listeners.changes(), listeners.events(Level::Trace)));
-            tell(&listeners, &large);
+            watchers.push((bus.changes(), bus.events(Level::Trace)));
+            publish_set(&bus, &large);
         }
-        let (kept, bytes) = {
-            let kept = lock(&listeners.changes.kept);
-            (kept.told.len(), kept.told.iter().map(Item::bytes).sum::<usize>())
+        let (buffer, bytes) = {
+            let buffer = lock(&bus.changes.buffer);
+            (buffer.items.len(), buffer.items.iter().map(Item::bytes).sum::<usize>())
         };
-        assert!(bytes <= WATCH_KEPT_BYTES_MAX && kept > 200, "{kept} changes of {bytes} bytes");
+        assert!(bytes <= WATCH_KEPT_BYTES_MAX && buffer > 200, "{buffer} changes of {bytes} bytes");
         let first = |at: usize| {
-            let place = watchers[at].0.offset();
-            listeners.changes.read_from(place).try_next().unwrap().map(|told| told.frame().as_ptr())
+            let offset = watchers[at].0.offset();
+            bus.changes.subscribe_at(offset).try_next().unwrap().map(|item| item.frame().as_ptr())
         };
         assert!(first(0).is_err(), "the slowest has missed some");
         assert_eq!(first(999), first(999), "and the others are given the same memory, not copies");
     }
 
     #[tokio::test]
-    async fn events_are_kept_as_long_as_they_have_a_reader() {
-        let listeners = EventBus::new(7);
-        tell(&listeners, "a");
-        let mut events = listeners.events(Level::Trace);
-        tell(&listeners, "b");
+    async fn events_are_buffered_only_while_they_have_a_subscriber() {
+        let bus = EventBus::new(7);
+        publish_set(&bus, "a");
+        let mut events = bus.events(Level::Trace);
+        publish_set(&bus, "b");
         assert_eq!(events.next().await.unwrap().unwrap().subject(), "write.applied");
         assert_eq!(
             serde_json::from_str::<NodeEvent>(events.next().await.unwrap().unwrap().json()).unwrap(),
@@ -421,20 +422,17 @@ mod tests {
         assert_eq!(events.try_next(), None);
         let waiting = tokio::spawn(async move { (events.next().await.is_some(), events.next().await) });
         tokio::task::yield_now().await;
-        listeners.tell(Level::Info, &EncodedEvent::of_event(&event()));
-        drop(listeners);
+        bus.publish(Level::Info, &EncodedEvent::from_event(&event()));
+        drop(bus);
         assert_eq!(waiting.await.unwrap(), (true, None), "and end with the daemon");
     }
 
     #[test]
-    fn another_life_and_nonsense_are_told_apart() {
-        let listeners = EventBus::new(7);
-        tell(&listeners, "a");
+    fn a_foreign_position_resets_and_a_malformed_one_is_refused() {
+        let bus = EventBus::new(7);
+        publish_set(&bus, "a");
         for foreign in ["0000000000000008.1", "0000000000000007.2", "0000000000000007.18446744073709551615"] {
-            assert!(
-                after(&listeners, &Position(foreign.into())).unwrap_err().contains("another life"),
-                "{foreign}"
-            );
+            assert!(after(&bus, &Position(foreign.into())).unwrap_err().contains("another run"), "{foreign}");
         }
         for bad in [
             "",
@@ -445,11 +443,7 @@ mod tests {
             "0000000000000007.-1",
             "+000000000000007.1",
         ] {
-            assert_eq!(
-                listeners.changes_after(&Position(bad.into())).unwrap_err().kind,
-                Kind::BadRequest,
-                "{bad}"
-            );
+            assert_eq!(bus.changes_after(&Position(bad.into())).unwrap_err().kind, Kind::BadRequest, "{bad}");
         }
     }
 }

@@ -9,24 +9,24 @@ use serde_json::{Map, Value};
 /// Members that one field names. A further field has the number of the others.
 const NAMED_MAX: usize = 8;
 
-/// One row of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
+/// One event of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
 #[derive(Debug)]
 pub(crate) struct LogEvent {
     level: Level,
-    event: &'static str,
+    name: &'static str,
     fields: Map<String, Value>,
     /// Further events of this name that it stands for.
     suppressed: u64,
 }
 
 impl LogEvent {
-    pub(crate) fn new(level: Level, event: &'static str) -> Self {
-        LogEvent { level, event, fields: Map::new(), suppressed: 0 }
+    pub(crate) fn new(level: Level, name: &'static str) -> Self {
+        LogEvent { level, name, fields: Map::new(), suppressed: 0 }
     }
 
     /// An event of a member, with its name and id.
-    pub(crate) fn about(level: Level, event: &'static str, id: &NodeId, names: &Names) -> Self {
-        LogEvent::new(level, event).with("name", names.label(id)).with("id", id.to_string())
+    pub(crate) fn about(level: Level, name: &'static str, id: &NodeId, names: &Names) -> Self {
+        LogEvent::new(level, name).with("name", names.label(id)).with("id", id.to_string())
     }
 
     pub(crate) fn level(&self) -> Level {
@@ -34,16 +34,16 @@ impl LogEvent {
     }
 
     pub(crate) fn name(&self) -> &'static str {
-        self.event
+        self.name
     }
 
     /// The number of events that it stands for, including itself.
-    pub(crate) fn events(&self) -> u64 {
+    pub(crate) fn occurrences(&self) -> u64 {
         1 + self.suppressed
     }
 
-    pub(crate) fn renamed(self, event: &'static str) -> Self {
-        LogEvent { event, ..self }
+    pub(crate) fn renamed(self, name: &'static str) -> Self {
+        LogEvent { name, ..self }
     }
 
     pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
@@ -59,7 +59,7 @@ impl LogEvent {
     }
 
     pub(crate) fn with_some(self, name: &str, value: Option<impl Into<Value>>) -> Self {
-        value.into_iter().fold(self, |row, value| row.with(name, value))
+        value.into_iter().fold(self, |event, value| event.with(name, value))
     }
 
     /// With a sorted list of members, unless it is empty.
@@ -84,7 +84,7 @@ impl LogEvent {
 
     pub(crate) fn into_event(self, at: WallTime) -> NodeEvent {
         let suppressed = Some(self.suppressed).filter(|events| *events > 0);
-        let LogEvent { level, event, fields, .. } = self.with_some("suppressed", suppressed);
-        NodeEvent { at_unix_ms: at.unix_ms(), level, event: event.to_owned(), fields }
+        let LogEvent { level, name, fields, .. } = self.with_some("suppressed", suppressed);
+        NodeEvent { at_unix_ms: at.unix_ms(), level, event: name.to_owned(), fields }
     }
 }

@@ -18,28 +18,28 @@ const NAMED_MAX: usize = 8;
 /// The names of the nodes that are known. A node keeps its name here after it is gone, because its writes stay.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    of: BTreeMap<NodeId, Name>,
+    by_id: BTreeMap<NodeId, Name>,
     /// Members by name.
-    bearers: BTreeMap<Name, BTreeSet<NodeId>>,
+    members_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
 }
 
 impl Names {
     /// A member has said its name.
     pub(crate) fn insert(&mut self, id: NodeId, name: &Name) {
-        if self.of.get(&id) != Some(name) {
-            self.part(&id);
-            self.of.insert(id, name.clone());
+        if self.by_id.get(&id) != Some(name) {
+            self.mark_removed(&id);
+            self.by_id.insert(id, name.clone());
         }
-        self.bearers.entry(name.clone()).or_default().insert(id);
+        self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
 
     /// It is no member any more, so another one of its name needs no suffix.
-    pub(crate) fn part(&mut self, id: &NodeId) {
-        let Some(name) = self.of.get(id) else { return };
-        if let Some(bearers) = self.bearers.get_mut(name) {
-            bearers.remove(id);
-            if bearers.is_empty() {
-                self.bearers.remove(name);
+    pub(crate) fn mark_removed(&mut self, id: &NodeId) {
+        let Some(name) = self.by_id.get(id) else { return };
+        if let Some(members_by_name) = self.members_by_name.get_mut(name) {
+            members_by_name.remove(id);
+            if members_by_name.is_empty() {
+                self.members_by_name.remove(name);
             }
         }
     }
@@ -47,25 +47,25 @@ impl Names {
     /// Its name, with the end of its id if another member has that name; a short form of its id if it has never said
     /// its name here.
     pub(crate) fn label(&self, id: &NodeId) -> String {
-        let Some(name) = self.of.get(id) else { return id.short() };
-        match self.bearers.get(name).map_or(0, BTreeSet::len) {
+        let Some(name) = self.by_id.get(id) else { return id.short() };
+        match self.members_by_name.get(name).map_or(0, BTreeSet::len) {
             0 | 1 => name.to_string(),
             _ => format!("{name}~{}", id_suffix(id)),
         }
     }
 }
 
-/// Which of the members, given by id and label, `typed` means. A whole label, name or id comes before a part of one.
+/// Which of the members, given by id and label, `query` means. A whole label, name or id comes before a part of one.
 ///
 /// # Errors
 /// If it means none, or several; these are named.
-pub(crate) fn find(members: &[(NodeId, String)], typed: &str) -> Result<NodeId, Failure> {
+pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, Failure> {
     let unknown = || {
-        Failure::new(Kind::NoSuchMember, format!("no member has the name or id {}", typed.escape_debug()))
+        Failure::new(Kind::NoSuchMember, format!("no member has the name or id {}", query.escape_debug()))
             .hint("chinwag members")
     };
     // An id is shown as `12D3…q7Vf`, its end alone as `~q7Vf`.
-    let part = typed.trim_start_matches('~');
+    let part = query.trim_start_matches('~');
     if part.is_empty() {
         return Err(unknown());
     }
@@ -79,25 +79,25 @@ pub(crate) fn find(members: &[(NodeId, String)], typed: &str) -> Result<NodeId, 
     let mut found = [const { Vec::new() }; 3];
     for (id, label) in members {
         let name = label.split('~').next().unwrap_or(label);
-        let whole = format!("{name}~{}", id_suffix(id));
+        let full_label = format!("{name}~{}", id_suffix(id));
         let text = id.to_string();
-        let rank = match typed {
-            _ if typed == whole || typed == text || typed == id.short() => 0,
-            _ if typed == name => 1,
-            _ if whole.starts_with(typed) || is_part_of_id(&text) => 2,
+        let rank = match query {
+            _ if query == full_label || query == text || query == id.short() => 0,
+            _ if query == name => 1,
+            _ if full_label.starts_with(query) || is_part_of_id(&text) => 2,
             _ => continue,
         };
         found[rank].push((id, label.as_str()));
     }
-    let meant = found.into_iter().find(|meant| !meant.is_empty()).ok_or_else(unknown)?;
-    if let [(id, _)] = meant.as_slice() {
+    let matches = found.into_iter().find(|matches| !matches.is_empty()).ok_or_else(unknown)?;
+    if let [(id, _)] = matches.as_slice() {
         return Ok(**id);
     }
-    let mut labels: Vec<&str> = meant.iter().map(|(_, label)| *label).take(NAMED_MAX).collect();
-    if meant.len() > NAMED_MAX {
+    let mut labels: Vec<&str> = matches.iter().map(|(_, label)| *label).take(NAMED_MAX).collect();
+    if matches.len() > NAMED_MAX {
         labels.push("…");
     }
-    let message = format!("{} means {} members", typed.escape_debug(), meant.len());
+    let message = format!("{} means {} members", query.escape_debug(), matches.len());
     Err(Failure::new(Kind::BadRequest, message).hint(format!("one of {}", labels.join(", "))))
 }
 
@@ -129,13 +129,13 @@ mod tests {
         names.insert(id(2), &other);
         assert_eq!([1, 2].map(|n| names.label(&id(n))), ["pi", "other"]);
         names.insert(id(2), &pi);
-        names.part(&id(1));
+        names.mark_removed(&id(1));
         assert_eq!([1, 2].map(|n| names.label(&id(n))), ["pi", "pi"], "its writes keep its name");
         assert_eq!(names.label(&id(3)), id(3).short());
     }
 
     #[test]
-    fn whatever_means_one_member_is_taken() {
+    fn an_unambiguous_name_label_or_id_part_finds_its_member() {
         let texts = [1, 2, 3].map(|n| id(n).to_string());
         let end = |n: usize| &texts[n][48..];
         let members = [
@@ -143,18 +143,18 @@ mod tests {
             (id(2), format!("pi~{}", end(1))),
             (id(3), "pine".to_owned()),
         ];
-        for typed in
+        for query in
             [&texts[0], &members[0].1, &id(1).short(), end(0), &format!("~{}", end(0)), &texts[0][..16]]
         {
-            assert_eq!(find(&members, typed).ok(), Some(id(1)), "{typed}");
+            assert_eq!(find(&members, query).ok(), Some(id(1)), "{query}");
         }
         assert_eq!(find(&members, &texts[1][8..14]).ok(), Some(id(2)), "the part that differs is enough");
         assert_eq!(find(&members, "pin").ok(), Some(id(3)));
         let several = find(&members, "pi").unwrap_err();
         assert_eq!(several.kind, Kind::BadRequest);
         assert_eq!(several.tries, [format!("one of {}, {}", members[0].1, members[1].1)], "not pine");
-        for typed in ["", "12D3KooW", "x", "ine", "~", "…"] {
-            assert!(find(&members, typed).is_err(), "{typed:?}");
+        for query in ["", "12D3KooW", "x", "ine", "~", "…"] {
+            assert!(find(&members, query).is_err(), "{query:?}");
         }
     }
 }

@@ -18,24 +18,24 @@ const WARNINGS_PER_SECOND: u64 = 5;
 /// Where a daemon's events go. Clones share everything.
 #[derive(Debug, Clone)]
 pub(crate) struct EventSink {
-    listeners: EventBus,
-    state: Arc<Mutex<State>>,
+    bus: EventBus,
+    inner: Arc<Mutex<Inner>>,
     /// Has a lock of its own, because a disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Inner {
     /// How often each event has happened, logged or not.
     counts: BTreeMap<&'static str, u64>,
     /// Recent warnings by name: a peer must not be able to fill the log.
-    warnings: BTreeMap<&'static str, Warnings>,
+    windows: BTreeMap<&'static str, RateWindow>,
     backlog: Backlog,
 }
 
 /// Warnings of one name within the present second.
 #[derive(Debug, Default)]
-struct Warnings {
+struct RateWindow {
     since: WallTime,
     count: u64,
     suppressed: u64,
@@ -43,106 +43,110 @@ struct Warnings {
 
 impl EventSink {
     /// Continues the backlog in the file at `path`. A file that is missing or damaged loses only past events.
-    pub(crate) fn open(listeners: EventBus, path: PathBuf) -> Self {
+    pub(crate) fn open(bus: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
-        let state = Arc::new(Mutex::new(State { backlog, ..State::default() }));
-        EventSink { listeners, state, file: Some(Arc::new(Mutex::new(file))) }
+        let inner = Arc::new(Mutex::new(Inner { backlog, ..Inner::default() }));
+        EventSink { bus, inner, file: Some(Arc::new(Mutex::new(file))) }
     }
 
     pub(crate) fn bus(&self) -> &EventBus {
-        &self.listeners
+        &self.bus
     }
 
     /// Publishes an event that happens now.
-    pub(crate) fn emit(&self, row: LogEvent) {
-        self.emit_at(clock::wall(), row);
+    pub(crate) fn emit(&self, event: LogEvent) {
+        self.emit_at(clock::wall(), event);
     }
 
-    pub(crate) fn emit_at(&self, at: WallTime, row: LogEvent) {
-        self.count(row.name());
-        self.publish(at, row);
+    pub(crate) fn emit_at(&self, at: WallTime, event: LogEvent) {
+        self.count(event.name());
+        self.publish(at, event);
     }
 
     /// Counts an event without publishing it.
     pub(crate) fn count(&self, name: &'static str) {
-        *lock(&self.state).counts.entry(name).or_default() += 1;
+        *lock(&self.inner).counts.entry(name).or_default() += 1;
     }
 
     /// Publishes an event that has been counted.
-    pub(crate) fn publish(&self, at: WallTime, row: LogEvent) {
-        let mut state = lock(&self.state);
-        let Some(row) = state.limit(at, row) else { return };
-        let event = row.into_event(at);
+    pub(crate) fn publish(&self, at: WallTime, event: LogEvent) {
+        let mut inner = lock(&self.inner);
+        let Some(event) = inner.limit(at, event) else { return };
+        let event = event.into_event(at);
         // Under the lock, so that a new reader finds each event either in the backlog or in its stream.
-        if event.level > Level::Trace || self.listeners.has_event_readers(event.level) {
-            let told = EncodedEvent::of_event(&event);
-            self.listeners.tell(event.level, &told);
-            state.backlog.push(&event, told);
+        if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
+            let encoded = EncodedEvent::from_event(&event);
+            self.bus.publish(event.level, &encoded);
+            inner.backlog.push(&event, encoded);
         }
-        drop(state);
+        drop(inner);
         trace(&event);
     }
 
     /// Whether the log or a client reads this level at present. Events of every write or request are built only then.
     pub(crate) fn is_enabled(&self, level: Level) -> bool {
-        is_logged(level) || self.listeners.has_event_readers(level)
+        is_logged(level) || self.bus.has_event_subscribers(level)
     }
 
     /// How often each event has happened since the start.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
-        lock(&self.state).counts.clone()
+        lock(&self.inner).counts.clone()
     }
 
     /// The events from `level` up: the kept ones since a time, oldest first, and a reader of all later ones.
-    pub(crate) fn read(&self, level: Level, since: Option<WallTime>) -> (Vec<EncodedEvent>, Subscription) {
-        let state = lock(&self.state);
-        let past = since.map_or_else(Vec::new, |since| state.backlog.since(level, since));
-        (past, self.listeners.events(level))
+    pub(crate) fn subscribe(
+        &self,
+        level: Level,
+        since: Option<WallTime>,
+    ) -> (Vec<EncodedEvent>, Subscription) {
+        let inner = lock(&self.inner);
+        let past = since.map_or_else(Vec::new, |since| inner.backlog.since(level, since));
+        (past, self.bus.events(level))
     }
 
     /// Writes new events to the backlog's file. It blocks.
     pub(crate) fn save(&self) {
         if let Some(file) = &self.file {
-            lock(file).save(|first| lock(&self.state).backlog.lasting_from(first));
+            lock(file).save(|first| lock(&self.inner).backlog.persistent_from(first));
         }
     }
 
     /// Keeps the backlog's file up to date. Runs as long as the daemon.
-    pub(crate) async fn keep(self) {
-        let mut events = self.listeners.events(Level::Info);
+    pub(crate) async fn persist(self) {
+        let mut events = self.bus.events(Level::Info);
         loop {
-            let log = self.clone();
-            let _ = tokio::task::spawn_blocking(move || log.save()).await;
+            let sink = self.clone();
+            let _ = tokio::task::spawn_blocking(move || sink.save()).await;
             events.next().await;
             while events.try_next().is_some() {}
         }
     }
 }
 
-impl State {
+impl Inner {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
-    fn limit(&mut self, at: WallTime, row: LogEvent) -> Option<LogEvent> {
-        let is_limited = match row.name() {
+    fn limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
+        let is_limited = match event.name() {
             // A peer chooses its tags, and how often it changes them.
             "member.tagged" => true,
             // A partition takes many members at once, and `--on-member` must run for each.
             "member.suspect" | "member.down" | "member.unreachable" => false,
-            _ => row.level() == Level::Warn,
+            _ => event.level() == Level::Warn,
         };
         if !is_limited {
-            return Some(row);
+            return Some(event);
         }
-        let seen = self.warnings.entry(row.name()).or_default();
-        if at < seen.since || at >= seen.since.plus_ms(1_000) {
-            seen.since = at;
-            seen.count = 0;
+        let window = self.windows.entry(event.name()).or_default();
+        if at < window.since || at >= window.since.plus_ms(1_000) {
+            window.since = at;
+            window.count = 0;
         }
-        seen.count += 1;
-        if seen.count > WARNINGS_PER_SECOND {
-            seen.suppressed += row.events();
+        window.count += 1;
+        if window.count > WARNINGS_PER_SECOND {
+            window.suppressed += event.occurrences();
             return None;
         }
-        Some(row.with_suppressed(std::mem::take(&mut seen.suppressed)))
+        Some(event.with_suppressed(std::mem::take(&mut window.suppressed)))
     }
 }
 
@@ -185,13 +189,13 @@ fn is_logged(level: Level) -> bool {
 #[cfg(test)]
 impl EventSink {
     pub(crate) fn in_memory() -> Self {
-        EventSink { listeners: EventBus::new(1), state: Arc::default(), file: None }
+        EventSink { bus: EventBus::new(1), inner: Arc::default(), file: None }
     }
 
     /// The kept events from `level` up.
-    pub(crate) fn kept(&self, level: Level) -> Vec<NodeEvent> {
-        let (past, _) = self.read(level, Some(WallTime::default()));
-        past.iter().map(|told| serde_json::from_str(told.json()).unwrap()).collect()
+    pub(crate) fn backlog(&self, level: Level) -> Vec<NodeEvent> {
+        let (past, _) = self.subscribe(level, Some(WallTime::default()));
+        past.iter().map(|encoded| serde_json::from_str(encoded.json()).unwrap()).collect()
     }
 }
 
@@ -209,31 +213,31 @@ mod tests {
 
     #[test]
     fn a_flood_of_warnings_is_counted_and_not_logged() {
-        let log = EventSink::in_memory();
+        let sink = EventSink::in_memory();
         let warn = || LogEvent::new(Level::Warn, "grant.refused");
-        (0..100).for_each(|_| log.emit_at(AT, warn()));
-        (0..20).for_each(|_| log.emit_at(AT, LogEvent::new(Level::Warn, "member.down")));
-        log.emit_at(AT.plus_ms(1_000), warn());
-        let events = log.kept(Level::Info);
+        (0..100).for_each(|_| sink.emit_at(AT, warn()));
+        (0..20).for_each(|_| sink.emit_at(AT, LogEvent::new(Level::Warn, "member.down")));
+        sink.emit_at(AT.plus_ms(1_000), warn());
+        let events = sink.backlog(Level::Info);
         assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
         assert_eq!(events.last().unwrap().fields["suppressed"], 95);
-        assert_eq!(log.counts()["grant.refused"], 101);
+        assert_eq!(sink.counts()["grant.refused"], 101);
     }
 
     #[test]
-    fn a_reader_gets_each_event_of_its_level_once_and_in_order() {
-        let log = EventSink::in_memory();
-        log.emit_at(AT, LogEvent::new(Level::Info, "old"));
+    fn a_subscriber_gets_each_event_of_its_level_once_and_in_order() {
+        let sink = EventSink::in_memory();
+        sink.emit_at(AT, LogEvent::new(Level::Info, "old"));
         for (level, name) in
             [(Level::Debug, "a"), (Level::Warn, "b"), (Level::Trace, "c"), (Level::Debug, "d")]
         {
-            log.emit_at(AT.plus_ms(10), LogEvent::new(level, name));
+            sink.emit_at(AT.plus_ms(10), LogEvent::new(level, name));
         }
-        assert_eq!(names(log.kept(Level::Trace)), ["old", "a", "b", "d"]);
-        let (past, mut later) = log.read(Level::Info, Some(AT.plus_ms(10)));
+        assert_eq!(names(sink.backlog(Level::Trace)), ["old", "a", "b", "d"]);
+        let (past, mut later) = sink.subscribe(Level::Info, Some(AT.plus_ms(10)));
         assert_eq!(past.iter().map(EncodedEvent::subject).collect::<Vec<_>>(), ["b"]);
-        log.emit(LogEvent::new(Level::Debug, "e"));
-        log.emit(LogEvent::new(Level::Info, "f"));
+        sink.emit(LogEvent::new(Level::Debug, "e"));
+        sink.emit(LogEvent::new(Level::Info, "f"));
         assert_eq!(later.try_next().unwrap().unwrap().subject(), "f");
         assert_eq!(later.try_next(), None);
     }
@@ -243,11 +247,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.jsonl");
         let start = |name| {
-            let log = EventSink::open(EventBus::new(1), path.clone());
-            log.emit(LogEvent::new(Level::Info, name));
-            log.emit(LogEvent::new(Level::Debug, "detail"));
-            log.save();
-            log.save();
+            let sink = EventSink::open(EventBus::new(1), path.clone());
+            sink.emit(LogEvent::new(Level::Info, name));
+            sink.emit(LogEvent::new(Level::Debug, "detail"));
+            sink.save();
+            sink.save();
         };
         start("first");
         let text = std::fs::read_to_string(&path).unwrap();
@@ -261,21 +265,21 @@ mod tests {
     fn the_backlog_and_its_file_stay_small_and_keep_the_newest_events() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.jsonl");
-        let log = EventSink::open(EventBus::new(1), path.clone());
+        let sink = EventSink::open(EventBus::new(1), path.clone());
         for n in 0..100 {
-            log.emit(
+            sink.emit(
                 LogEvent::new(Level::Info, "large")
                     .with("n", n)
                     .with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
             );
-            log.save();
+            sink.save();
             assert!(std::fs::metadata(&path).unwrap().len() <= 2 * BACKLOG_BYTES_MAX as u64);
         }
         let numbers =
             |events: Vec<NodeEvent>| events.iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
-        assert_eq!(numbers(log.kept(Level::Info)), (91..100).collect::<Vec<_>>());
+        assert_eq!(numbers(sink.backlog(Level::Info)), (91..100).collect::<Vec<_>>());
         assert_eq!(
-            numbers(EventSink::open(EventBus::new(1), path).kept(Level::Info)),
+            numbers(EventSink::open(EventBus::new(1), path).backlog(Level::Info)),
             (91..100).collect::<Vec<_>>()
         );
     }

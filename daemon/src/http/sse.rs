@@ -57,7 +57,7 @@ pub(super) async fn watch(
 pub(super) async fn events(daemon: Daemon, Query(query): Query<EventsQuery>) -> ApiResult {
     let EventsQuery { level, since_unix_ms } = query;
     let (backlog, events) =
-        daemon.events().read(level.unwrap_or(Level::Trace), since_unix_ms.map(WallTime::from_unix_ms));
+        daemon.events().subscribe(level.unwrap_or(Level::Trace), since_unix_ms.map(WallTime::from_unix_ms));
     let ready = encode(READY, &Ready { name: daemon.name().to_string(), position: None }, None);
     let events = stream::unfold(events, |mut events| async {
         let frame = match timeout_at(Instant::now() + KEEP_ALIVE_INTERVAL, events.next()).await {

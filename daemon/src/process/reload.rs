@@ -48,7 +48,7 @@ impl Reload {
     async fn try_again(&mut self, log: &log::Guard, daemon: &Handle) -> Result<Vec<&'static str>, Failure> {
         let (config, logging) = Config::from_args(&self.args)?;
         if logging.filter != self.logging.filter {
-            log.refilter(&logging.filter)?;
+            log.set_filter(&logging.filter)?;
             self.logging.filter.clone_from(&logging.filter);
         }
         if config.tags != self.config.tags {

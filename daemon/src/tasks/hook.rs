@@ -272,7 +272,7 @@ mod tests {
         let begun = Instant::now();
         for n in 0..5 {
             for name in ["write.applied", "member.alive"] {
-                listeners.tell(Level::Info, &EncodedEvent::of_event(&event(name, &format!("m{n}"))));
+                bus.publish(Level::Info, &EncodedEvent::from_event(&event(name, &format!("m{n}"))));
             }
         }
         drop(listeners);
@@ -294,7 +294,7 @@ mod tests {
         );
         let hook = tokio::spawn(run(command, "alpha".into(), events, EventSink::in_memory()));
         for n in 0..HOOK_QUEUE_MAX * 2 {
-            listeners.tell(Level::Info, &EncodedEvent::of_event(&event("member.alive", &format!("m{n}"))));
+            bus.publish(Level::Info, &EncodedEvent::from_event(&event("member.alive", &format!("m{n}"))));
         }
         drop(listeners);
         // All events have arrived before the first command ends.

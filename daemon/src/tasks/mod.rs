@@ -21,8 +21,8 @@ pub(crate) fn spawn_all(state: &Arc<State>) -> Vec<JoinHandle<()>> {
         tokio::spawn(discovery::run(state.clone())),
         tokio::spawn(health::check(state.clone())),
         tokio::spawn(health::update_tag(state.clone())),
-        tokio::spawn(state.history().clone().keep()),
-        tokio::spawn(state.events().clone().keep()),
+        tokio::spawn(state.history().clone().persist()),
+        tokio::spawn(state.events().clone().persist()),
     ];
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.push(tokio::spawn(runtime_dir::publish(state.clone())));

@@ -16,10 +16,10 @@ const FORMAT: &[u8; 17] = b"chinwag history 1";
 const ID_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
 /// The format, this daemon, the number of members, their ids, and the checksum.
-const HEAD_BYTES: usize = FORMAT.len() + ID_BYTES + 2 + HISTORY_ROWS_MAX * ID_BYTES + CHECKSUM_BYTES;
+const HEADER_BYTES: usize = FORMAT.len() + ID_BYTES + 2 + HISTORY_ROWS_MAX * ID_BYTES + CHECKSUM_BYTES;
 /// The minute, the marks of the members, of all others, the number of writes, and the checksum.
 const COLUMN_BYTES: usize = 8 + HISTORY_ROWS_MAX + 2 + CHECKSUM_BYTES;
-pub(crate) const FILE_BYTES: usize = HEAD_BYTES + MINUTES * COLUMN_BYTES;
+pub(crate) const FILE_BYTES: usize = HEADER_BYTES + MINUTES * COLUMN_BYTES;
 
 /// What an earlier process has recorded.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -33,50 +33,50 @@ pub(crate) struct Recorded {
 
 /// What has to be written.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Page {
+pub(crate) struct Update {
     /// The head, if the whole file is to be written.
-    head: Option<Vec<u8>>,
+    header: Option<Vec<u8>>,
     /// Minutes with their marks, in the order of their places.
     minutes: Vec<(u64, Vec<u8>)>,
 }
 
-impl Page {
+impl Update {
     /// The file with all that `ring` has.
-    pub(crate) fn whole(ring: &Ring, me: NodeId) -> Self {
+    pub(crate) fn full(ring: &Ring, me: NodeId) -> Self {
         let members: Vec<NodeId> = ring.members().collect();
-        let mut head = Vec::with_capacity(HEAD_BYTES);
-        head.extend(FORMAT);
-        head.extend(me.as_bytes());
-        head.extend((members.len() as u16).to_le_bytes());
-        members.iter().for_each(|id| head.extend(id.as_bytes()));
+        let mut header = Vec::with_capacity(HEADER_BYTES);
+        header.extend(FORMAT);
+        header.extend(me.as_bytes());
+        header.extend((members.len() as u16).to_le_bytes());
+        members.iter().for_each(|id| header.extend(id.as_bytes()));
         let present = ring.minute();
         let kept = present.saturating_sub(MINUTES as u64 - 1)..=present;
         let mut minutes: Vec<(u64, Vec<u8>)> = kept.map(|minute| (minute, ring.column(minute))).collect();
-        minutes.sort_by_key(|(minute, _)| place(*minute));
-        Page { head: Some(sealed(head, HEAD_BYTES)), minutes }
+        minutes.sort_by_key(|(minute, _)| index(*minute));
+        Update { header: Some(with_checksum(header, HEADER_BYTES)), minutes }
     }
 
     /// A minute, for a file whose head names the same members.
     pub(crate) fn minute(ring: &Ring, minute: u64) -> Self {
-        Page { head: None, minutes: vec![(minute, ring.column(minute))] }
+        Update { header: None, minutes: vec![(minute, ring.column(minute))] }
     }
 
     /// Writes it, without a sync. The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let mut columns = self.minutes.iter().map(|(minute, marks)| {
-            (place(*minute), sealed([&minute.to_le_bytes()[..], marks].concat(), COLUMN_BYTES))
+            (index(*minute), with_checksum([&minute.to_le_bytes()[..], marks].concat(), COLUMN_BYTES))
         });
-        let Some(head) = &self.head else {
+        let Some(header) = &self.header else {
             let file = OpenOptions::new().write(true).open(path)?;
-            return columns.try_for_each(|(place, column)| {
-                write_all_at(&file, &column, (HEAD_BYTES + place * COLUMN_BYTES) as u64)
+            return columns.try_for_each(|(index, column)| {
+                write_all_at(&file, &column, (HEADER_BYTES + index * COLUMN_BYTES) as u64)
             });
         };
         let new = path.with_extension("new");
         let write = || {
             let file = private_options().write(true).create(true).truncate(true).open(&new)?;
             let mut file = BufWriter::new(file);
-            file.write_all(head)?;
+            file.write_all(header)?;
             for (_, column) in columns {
                 file.write_all(&column)?;
             }
@@ -89,19 +89,19 @@ impl Page {
 }
 
 /// The number of a minute's column.
-fn place(minute: u64) -> usize {
+fn index(minute: u64) -> usize {
     (minute % MINUTES as u64) as usize
 }
 
 /// The bytes filled up to `len`, with their checksum at the end.
-fn sealed(mut bytes: Vec<u8>, len: usize) -> Vec<u8> {
+fn with_checksum(mut bytes: Vec<u8>, len: usize) -> Vec<u8> {
     bytes.resize(len - CHECKSUM_BYTES, 0);
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
 
 /// The bytes without their checksum, if that is right.
-fn unseal(bytes: &[u8]) -> Option<&[u8]> {
+fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
     let (body, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
     (crc32fast::hash(body).to_le_bytes() == *checksum).then_some(body)
 }
@@ -125,22 +125,22 @@ pub(crate) fn read(path: &Path, me: NodeId) -> Result<Recorded, String> {
 
 pub(super) fn parse(mut file: impl Read, me: NodeId) -> Result<Recorded, String> {
     let failed = |error: std::io::Error| error.to_string();
-    let mut head = [0; HEAD_BYTES];
-    file.read_exact(&mut head).map_err(failed)?;
-    let head = unseal(&head).ok_or("its checksum is wrong")?;
-    let head = head.strip_prefix(FORMAT).ok_or("it has another format")?;
-    let (owner, head) = head.split_at(ID_BYTES);
+    let mut header = [0; HEADER_BYTES];
+    file.read_exact(&mut header).map_err(failed)?;
+    let header = verify_checksum(&header).ok_or("its checksum is wrong")?;
+    let header = header.strip_prefix(FORMAT).ok_or("it has another format")?;
+    let (owner, header) = header.split_at(ID_BYTES);
     if owner != me.as_bytes() {
         return Err("it belongs to another daemon".into());
     }
-    let (count, ids) = head.split_at(2);
+    let (count, ids) = header.split_at(2);
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
     let members = ids.as_chunks().0.iter().take(count).map(|id| NodeId::from_bytes(*id)).collect();
     let mut recorded = Recorded { members, ..Recorded::default() };
     let mut column = [0; COLUMN_BYTES];
     for _ in 0..MINUTES {
         file.read_exact(&mut column).map_err(failed)?;
-        match unseal(&column).and_then(<[u8]>::split_first_chunk) {
+        match verify_checksum(&column).and_then(<[u8]>::split_first_chunk) {
             Some((minute, marks)) => {
                 let marks = &marks[..recorded.members.len() + 2];
                 if marks.iter().any(|mark| *mark != 0) {

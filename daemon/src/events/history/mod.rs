@@ -17,8 +17,8 @@ use chinwag_membership::{Event as Membership, Liveness, State};
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use chinwag_os::lock;
-use file::Page;
-use ring::{Ring, Seen};
+use file::Update;
+use ring::{Ring, Sample};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -34,18 +34,18 @@ const UNUSUAL_PHI: f64 = 1.0;
 /// After a longer gap between two looks this process stood still, and doesn't know yet what its peers have received.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
 /// When a minute is written: after the look that may complete it.
-const WRITE_AFTER: Duration = Duration::from_secs(2);
+const WRITE_DELAY: Duration = Duration::from_secs(2);
 
 /// The ring and its file. Clones share them, and an engine that makes room for another hands them on.
 #[derive(Clone)]
 pub(crate) struct History {
-    shared: Arc<Shared>,
+    inner: Arc<Inner>,
 }
 
-struct Shared {
+struct Inner {
     me: NodeId,
     path: PathBuf,
-    log: EventSink,
+    events: EventSink,
     ring: Mutex<Ring>,
     /// `rows_rev` of the file's head.
     written: Mutex<Option<u64>>,
@@ -54,9 +54,9 @@ struct Shared {
 impl History {
     /// The history of the daemon `me`, with what an earlier process has written to `path`. A file that can't be used is
     /// logged and replaced.
-    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, log: EventSink) -> Self {
+    pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, events: EventSink) -> Self {
         let unreadable = |why: String| {
-            log.emit(
+            events.emit(
                 LogEvent::new(Level::Warn, "history.unreadable")
                     .with("path", path.display().to_string())
                     .with("why", why),
@@ -72,14 +72,14 @@ impl History {
             }
             Err(why) => unreadable(why),
         }
-        let shared = Shared { me, path, log, ring: Mutex::new(ring), written: Mutex::default() };
-        let history = History { shared: Arc::new(shared) };
+        let inner = Inner { me, path, events, ring: Mutex::new(ring), written: Mutex::default() };
+        let history = History { inner: Arc::new(inner) };
         history.save();
         history
     }
 
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
-        lock(&self.shared.ring)
+        lock(&self.inner.ring)
     }
 
     /// Writes everything.
@@ -89,21 +89,21 @@ impl History {
 
     /// Writes `minute` alone, if the file has the same members; else everything.
     fn write(&self, minute: Option<u64>) {
-        let mut written = lock(&self.shared.written);
+        let mut written = lock(&self.inner.written);
         let (page, rows_rev) = {
             let ring = self.ring();
             let page = match minute.filter(|_| *written == Some(ring.rows_rev())) {
-                Some(minute) => Page::minute(&ring, minute),
-                None => Page::whole(&ring, self.shared.me),
+                Some(minute) => Update::minute(&ring, minute),
+                None => Update::full(&ring, self.inner.me),
             };
             (page, ring.rows_rev())
         };
         // A full disk has a message of its own, and the next minute tries again.
-        *written = match page.write(&self.shared.path) {
+        *written = match page.write(&self.inner.path) {
             Ok(()) => Some(rows_rev),
             Err(error) => {
-                self.shared
-                    .log
+                self.inner
+                    .events
                     .emit(LogEvent::new(Level::Debug, "history.unwritten").with("why", error.to_string()));
                 None
             }
@@ -111,10 +111,10 @@ impl History {
     }
 
     /// Writes each minute when it is complete.
-    pub(crate) async fn keep(self) {
+    pub(crate) async fn persist(self) {
         loop {
             let into_minute = Duration::from_millis(clock::wall().unix_ms() % 60_000);
-            sleep(Duration::from_secs(60) - into_minute + WRITE_AFTER).await;
+            sleep(Duration::from_secs(60) - into_minute + WRITE_DELAY).await;
             let last = (clock::wall().unix_ms() / 60_000).saturating_sub(1);
             let history = self.clone();
             // A disk may hang.
@@ -128,23 +128,23 @@ pub(crate) struct Recorder {
     history: History,
     /// When this process began to run, or last ran again after it had stood still.
     started: Moment,
-    looked: Moment,
+    sampled_at: Moment,
     /// Our clock at the last look.
     clock: Clock,
 }
 
 impl Recorder {
     pub(crate) fn new(history: History, now: Moment) -> Self {
-        Recorder { history, started: now, looked: now, clock: Clock::default() }
+        Recorder { history, started: now, sampled_at: now, clock: Clock::default() }
     }
 
     /// Records what an event shows.
-    pub(crate) fn event(&self, wall: WallTime, event: &Event) {
+    pub(crate) fn on_event(&self, wall: WallTime, event: &Event) {
         let (id, mark) = match event {
             Event::Membership(Membership::Suspect { id, phi, .. }) => (id, Mark::suspect(*phi)),
             Event::Membership(Membership::Down { id, .. }) => (id, Mark::DOWN),
             Event::Gossip(Gossip::Applied { change, .. }) if change.what != What::NoEffect => {
-                return self.history.ring().wrote(wall);
+                return self.history.ring().count_write(wall);
             }
             _ => return,
         };
@@ -152,39 +152,39 @@ impl Recorder {
     }
 
     /// Records the present state of all members; call it once a second.
-    pub(crate) fn look(&mut self, now: Moment, wall: WallTime, node: &Node) {
+    pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, node: &Node) {
         let gossip = node.gossip();
         let clock = std::mem::replace(&mut self.clock, gossip.replica().clock().clone());
-        let gap = now.since(std::mem::replace(&mut self.looked, now));
+        let gap = now.since(std::mem::replace(&mut self.sampled_at, now));
         // A write under way is missing somewhere for a moment. One of the last look is missing for a second.
         let is_running = gap <= GAP_MAX;
         let clock = if is_running { clock } else { Clock::default() };
         if !is_running {
             self.started = now;
         }
-        let lacked: BTreeMap<NodeId, Option<u64>> = gossip.lacked(&clock).collect();
+        let missing: BTreeMap<NodeId, Option<u64>> = gossip.lacked(&clock).collect();
         let own = gossip.coming().map_or(Mark::IN_SYNC, |coming| {
             Mark::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
         });
         let me = node.membership().me();
         let is_new = now.since(self.started) < SILENT_AFTER;
-        let seen = node.membership().liveness(now).map(|member| Seen {
+        let samples = node.membership().liveness(now).map(|member| Sample {
             id: member.id,
             mark: match member.state {
                 State::Alive if member.id == me => own,
                 // It hasn't had the time to answer.
                 State::Down if member.remembered && is_new => Mark::BLANK,
-                _ => mark(&member, lacked.get(&member.id).copied().flatten(), is_new),
+                _ => mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
             connected: member.connected,
         });
-        self.history.ring().look(wall, seen);
+        self.history.ring().sample(wall, samples);
     }
 }
 
 /// The mark of another member, which lacks so many writes; `None` if that isn't known. While this process `is_new`, a
 /// silence may be its own.
-fn mark(member: &Liveness, lacked: Option<u64>, is_new: bool) -> Mark {
+fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> Mark {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
@@ -194,7 +194,7 @@ fn mark(member: &Liveness, lacked: Option<u64>, is_new: bool) -> Mark {
         State::Down => Mark::DOWN,
         State::Suspect => Mark::suspect(member.phi),
         State::Alive if is_silent() => Mark::silent(member.phi),
-        State::Alive => lacked.map_or(Mark::INDIRECT, Mark::behind),
+        State::Alive => missing.map_or(Mark::INDIRECT, Mark::behind),
     }
 }
 

@@ -15,11 +15,11 @@ pub(crate) const MINUTES: usize = 1_440;
 /// A look is taken once a second, so a second may fall between two. After a longer gap the process stood still.
 const GAP_MS_MAX: u64 = 1_500;
 /// A wall clock that is set back by at most this waits until time has caught up.
-const SET_BACK_S_MAX: u64 = 2;
+const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 
 /// A member, as one look sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct Sample {
     pub(crate) id: NodeId,
     pub(crate) mark: Mark,
     pub(crate) connected: bool,
@@ -36,19 +36,19 @@ struct Track {
 struct Row {
     id: NodeId,
     /// The last second with a fault of this member. 32 bits last until 2106.
-    troubled: u32,
+    last_fault: u32,
     connected: bool,
     track: Track,
 }
 
 /// How much a member needs a row. The order decides which row is given away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Need {
-    Quiet,
+enum Priority {
+    Idle,
     Connected,
     /// It had a fault that the seconds still show.
     Recovered,
-    Troubled,
+    Faulty,
     /// This daemon keeps its row.
     Own,
 }
@@ -61,7 +61,7 @@ pub(crate) struct Ring {
     writes: Track,
     /// The present second, in Unix time.
     second: u64,
-    looked: Option<WallTime>,
+    sampled_at: Option<WallTime>,
     rows_rev: u64,
 }
 
@@ -69,13 +69,13 @@ impl Track {
     const BLANK: Track = Track { seconds: [0; SECONDS], minutes: [0; MINUTES] };
 
     fn raise(&mut self, second: u64, mark: Mark) {
-        let (s, m) = places(second);
+        let (s, m) = indices(second);
         self.seconds[s] = self.seconds[s].max(mark.byte());
         self.minutes[m] = self.minutes[m].max(mark.byte());
     }
 
     fn count(&mut self, second: u64) {
-        let (s, m) = places(second);
+        let (s, m) = indices(second);
         self.seconds[s] = self.seconds[s].saturating_add(1);
         self.minutes[m] = self.minutes[m].saturating_add(1);
     }
@@ -93,7 +93,7 @@ impl Track {
     }
 }
 
-fn places(second: u64) -> (usize, usize) {
+fn indices(second: u64) -> (usize, usize) {
     ((second % SECONDS as u64) as usize, (second / 60 % MINUTES as u64) as usize)
 }
 
@@ -106,7 +106,7 @@ impl Ring {
             others: Track::BLANK,
             writes: Track::BLANK,
             second: now.unix_ms() / 1_000,
-            looked: None,
+            sampled_at: None,
             rows_rev,
         };
         ring.add(me);
@@ -114,27 +114,28 @@ impl Ring {
     }
 
     /// Records the present state of all members.
-    pub(crate) fn look(&mut self, now: WallTime, seen: impl IntoIterator<Item = Seen>) {
+    pub(crate) fn sample(&mut self, now: WallTime, samples: impl IntoIterator<Item = Sample>) {
         self.advance(now);
-        let looked = self.looked.replace(now).filter(|looked| looked.plus_ms(GAP_MS_MAX) >= now);
-        let first = looked.map_or(self.second, |looked| looked.unix_ms() / 1_000 + 1);
+        let sampled_at =
+            self.sampled_at.replace(now).filter(|sampled_at| sampled_at.plus_ms(GAP_MS_MAX) >= now);
+        let first = sampled_at.map_or(self.second, |sampled_at| sampled_at.unix_ms() / 1_000 + 1);
         let seconds = first.min(self.second)..=self.second;
-        let mut without = Vec::new();
-        for member in seen {
+        let mut rowless = Vec::new();
+        for member in samples {
             match self.row_of(&member.id) {
                 Some(row) => {
                     row.connected = member.connected;
                     row.raise(seconds.clone(), member.mark);
                 }
                 None if member.mark == Mark::BLANK => {}
-                None => without.push(member),
+                None => rowless.push(member),
             }
         }
         // If one gets no row, those that need it less get none either.
-        without.sort_by_key(|member| Reverse(member.need()));
+        rowless.sort_by_key(|member| Reverse(member.priority()));
         let mut is_full = false;
-        for member in without {
-            let row = if is_full { None } else { self.row_for(member.id, member.need()) };
+        for member in rowless {
+            let row = if is_full { None } else { self.allocate_row(member.id, member.priority()) };
             match row {
                 Some(row) => {
                     row.connected = member.connected;
@@ -159,7 +160,7 @@ impl Ring {
     }
 
     /// Counts a change that became visible.
-    pub(crate) fn wrote(&mut self, now: WallTime) {
+    pub(crate) fn count_write(&mut self, now: WallTime) {
         self.advance(now);
         self.writes.count(self.second);
     }
@@ -171,10 +172,10 @@ impl Ring {
             if second / 60 > before / 60 {
                 self.drop_blank_rows();
             }
-        } else if before - second > SET_BACK_S_MAX {
+        } else if before - second > CLOCK_STEP_BACK_S_MAX {
             // The clock was set back: what was recorded under the times to come is void.
             self.clear(second, before);
-            self.looked = None;
+            self.sampled_at = None;
             self.rows_rev += 1;
         } else {
             return;
@@ -194,42 +195,44 @@ impl Ring {
         self.rows_rev += u64::from(self.rows.len() < before);
     }
 
-    fn place_of(&self, id: &NodeId) -> Result<usize, usize> {
+    fn index_of(&self, id: &NodeId) -> Result<usize, usize> {
         self.rows.binary_search_by(|row| row.id.cmp(id))
     }
 
     fn row_of(&mut self, id: &NodeId) -> Option<&mut Row> {
-        self.place_of(id).ok().map(|at| &mut self.rows[at])
+        self.index_of(id).ok().map(|at| &mut self.rows[at])
     }
 
     /// A row for a member: its own, else a new one.
     fn add(&mut self, id: NodeId) -> &mut Row {
-        let at = self.place_of(&id).unwrap_or_else(|at| {
+        let at = self.index_of(&id).unwrap_or_else(|at| {
             self.rows_rev += 1;
-            self.rows.insert(at, Row { id, troubled: 0, connected: false, track: Track::BLANK });
+            self.rows.insert(at, Row { id, last_fault: 0, connected: false, track: Track::BLANK });
             at
         });
         &mut self.rows[at]
     }
 
     /// A row for a member that has none: a free one, or that of the member which needs it least and was quiet for longest.
-    fn row_for(&mut self, id: NodeId, need: Need) -> Option<&mut Row> {
+    fn allocate_row(&mut self, id: NodeId, priority: Priority) -> Option<&mut Row> {
         if self.rows.len() >= HISTORY_ROWS_MAX {
-            let needs = |row: &Row| if row.id == self.me { Need::Own } else { row.need(self.second) };
-            let least = self.rows.iter().enumerate().min_by_key(|(_, row)| (needs(row), row.troubled));
-            let (at, _) = least.filter(|(_, row)| needs(row) < need)?;
+            let priority_of =
+                |row: &Row| if row.id == self.me { Priority::Own } else { row.priority(self.second) };
+            let least =
+                self.rows.iter().enumerate().min_by_key(|(_, row)| (priority_of(row), row.last_fault));
+            let (at, _) = least.filter(|(_, row)| priority_of(row) < priority)?;
             self.rows.remove(at);
         }
         Some(self.add(id))
     }
 }
 
-impl Seen {
-    fn need(&self) -> Need {
+impl Sample {
+    fn priority(&self) -> Priority {
         match (self.mark > Mark::IN_SYNC, self.connected) {
-            (true, _) => Need::Troubled,
-            (false, true) => Need::Connected,
-            (false, false) => Need::Quiet,
+            (true, _) => Priority::Faulty,
+            (false, true) => Priority::Connected,
+            (false, false) => Priority::Idle,
         }
     }
 }
@@ -237,18 +240,18 @@ impl Seen {
 impl Row {
     fn raise(&mut self, seconds: std::ops::RangeInclusive<u64>, mark: Mark) {
         if mark > Mark::IN_SYNC {
-            self.troubled = *seconds.end() as u32;
+            self.last_fault = *seconds.end() as u32;
         }
         seconds.for_each(|second| self.track.raise(second, mark));
     }
 
-    fn need(&self, second: u64) -> Need {
-        match second.saturating_sub(u64::from(self.troubled)) {
+    fn priority(&self, second: u64) -> Priority {
+        match second.saturating_sub(u64::from(self.last_fault)) {
             // The look of this second may still come.
-            0 | 1 => Need::Troubled,
-            quiet if quiet < SECONDS as u64 => Need::Recovered,
-            _ if self.connected => Need::Connected,
-            _ => Need::Quiet,
+            0 | 1 => Priority::Faulty,
+            quiet if quiet < SECONDS as u64 => Priority::Recovered,
+            _ if self.connected => Priority::Connected,
+            _ => Priority::Idle,
         }
     }
 }
@@ -302,7 +305,7 @@ impl Ring {
         }
         let first = first.min(self.second);
         let column =
-            |second| Base64(self.rows.iter().map(|row| row.track.seconds[places(second).0]).collect());
+            |second| Base64(self.rows.iter().map(|row| row.track.seconds[indices(second).0]).collect());
         let seconds = HistoryColumns {
             from_unix_s: first,
             columns: (first..self.second).map(column).collect(),

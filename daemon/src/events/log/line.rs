@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn values_stay_on_their_line() {
+    fn values_are_quoted_and_control_characters_escaped() {
         assert_eq!(text(&json!("plain")), "plain");
         assert_eq!(text(&json!("two words")), "\"two words\"");
         assert_eq!(text(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");

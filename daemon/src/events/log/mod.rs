@@ -41,7 +41,7 @@ const OLD_FILES_MAX: u32 = 3;
 ///
 /// # Errors
 /// If their file can't be read.
-pub fn kept_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
+pub fn stored_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
     backlog::read(&DataDir::read_only(data).events_path())
 }
 
@@ -50,7 +50,7 @@ pub fn kept_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
 pub struct Guard {
     #[expect(dead_code, reason = "held for its Drop")]
     writer: WorkerGuard,
-    refilter: Box<dyn Fn(Targets) -> Result<(), reload::Error> + Send + Sync>,
+    set_filter: Box<dyn Fn(Targets) -> Result<(), reload::Error> + Send + Sync>,
 }
 
 impl Guard {
@@ -58,8 +58,8 @@ impl Guard {
     ///
     /// # Errors
     /// A filter that does not parse, or a log that is not ours; the old filter stays.
-    pub fn refilter(&self, filter: &str) -> Result<(), Failure> {
-        (self.refilter)(parse(filter)?).map_err(|e| {
+    pub fn set_filter(&self, filter: &str) -> Result<(), Failure> {
+        (self.set_filter)(parse(filter)?).map_err(|e| {
             Failure::new(Kind::Internal, "this program's log has a filter of its own").because(e.to_string())
         })
     }
@@ -90,26 +90,26 @@ pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard,
         .buffered_lines_limit(LINES_MAX)
         .lossy(true)
         .thread_name("log")
-        .finish(Sink(file.map(LogFile::new)));
+        .finish(Stderr(file.map(LogFile::new)));
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         // It would report a failure on the very stream that failed, and panic.
         .log_internal_errors(false)
-        .event_format(Lines::new(logging.format));
+        .event_format(Formatter::new(logging.format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
-    Ok(Guard { writer: guard, refilter: Box::new(move |filter| handle.reload(filter)) })
+    Ok(Guard { writer: guard, set_filter: Box::new(move |filter| handle.reload(filter)) })
 }
 
 /// Standard error, and the file that it is, if it is one. Failures are ignored: when the reader of the log is gone, the
 /// daemon goes on.
-struct Sink(Option<LogFile>);
+struct Stderr(Option<LogFile>);
 
-impl Write for Sink {
+impl Write for Stderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(file) = &mut self.0 {
-            file.make_room(bytes.len() as u64, FILE_BYTES_MAX);
+            file.reserve(bytes.len() as u64, FILE_BYTES_MAX);
         }
         let _ = io::stderr().write_all(bytes);
         Ok(bytes.len())
@@ -133,7 +133,7 @@ impl LogFile {
     }
 
     /// Empties the file if it would grow beyond `max`.
-    fn make_room(&mut self, more: u64, max: u64) {
+    fn reserve(&mut self, more: u64, max: u64) {
         self.bytes += more;
         if self.bytes > max {
             // If that fails it is tried again after as many bytes, and not for each line.
@@ -161,31 +161,31 @@ fn rotate(path: &Path) -> io::Result<()> {
 }
 
 /// The form of the log's lines.
-enum Lines {
+enum Formatter {
     Json,
     Text(Style),
 }
 
-impl Lines {
+impl Formatter {
     fn new(format: LogFormat) -> Self {
         let is_terminal = io::stderr().is_terminal();
         let wants_color = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         match format {
-            LogFormat::Json => Lines::Json,
+            LogFormat::Json => Formatter::Json,
             LogFormat::Text => {
-                Lines::Text(Style { local_time: is_terminal, color: is_terminal && wants_color })
+                Formatter::Text(Style { local_time: is_terminal, color: is_terminal && wants_color })
             }
         }
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Lines
+impl<S, N> FormatEvent<S, N> for Formatter
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let mut parts = Parts::default();
+        let mut parts = FieldVisitor::default();
         event.record(&mut parts);
         let event = NodeEvent {
             at_unix_ms: parts.at_unix_ms.unwrap_or_else(|| clock::wall().unix_ms()),
@@ -200,21 +200,21 @@ where
             fields: parts.fields,
         };
         match self {
-            Lines::Json => writeln!(out, "{}", json!(event)),
-            Lines::Text(style) => writeln!(out, "{}", line(&event, *style)),
+            Formatter::Json => writeln!(out, "{}", json!(event)),
+            Formatter::Text(style) => writeln!(out, "{}", line(&event, *style)),
         }
     }
 }
 
 /// The fields of an event: ours come as one JSON object, those of libraries one by one.
 #[derive(Default)]
-struct Parts {
+struct FieldVisitor {
     event: Option<String>,
     at_unix_ms: Option<u64>,
     fields: Map<String, Value>,
 }
 
-impl Visit for Parts {
+impl Visit for FieldVisitor {
     fn record_str(&mut self, field: &Field, value: &str) {
         if field.name() == "event" {
             self.event = Some(value.to_owned());
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_file_stays_small_and_the_newest_lines_stay() {
+    fn rotation_bounds_the_log_and_keeps_the_newest_lines() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("chinwagd.log");
         fs::write(&path, "before\n").unwrap();
@@ -255,7 +255,7 @@ mod tests {
         let mut handle = OpenOptions::new().append(true).open(&path).unwrap();
         for number in 0..100 {
             let line = format!("line {number:02}\n");
-            log.make_room(line.len() as u64, 80);
+            log.reserve(line.len() as u64, 80);
             handle.write_all(line.as_bytes()).unwrap();
         }
         let lines = |file: &str| fs::read_to_string(dir.path().join(file)).unwrap();

@@ -36,7 +36,7 @@ impl Absences {
     }
 
     /// This node agrees with the online members, so it has their list of members.
-    pub(super) fn has_met_overlay(&mut self, membership: &Membership) {
+    pub(super) fn on_members_known(&mut self, membership: &Membership) {
         if std::mem::take(&mut self.is_newcomer) {
             self.known.extend(membership.records().map(|record| record.id()));
         }
@@ -47,34 +47,36 @@ impl Absences {
         &mut self,
         now: Moment,
         event: &Event,
-        row: LogEvent,
+        line: LogEvent,
         membership: &Membership,
         names: &Names,
     ) -> LogEvent {
         match event {
             Event::Alive { id, .. } if self.known.insert(*id) && !self.is_newcomer => {
-                let Some(record) = membership.records().find(|record| record.id() == *id) else { return row };
+                let Some(record) = membership.records().find(|record| record.id() == *id) else {
+                    return line;
+                };
                 let grant = record.grant();
                 let inviter =
                     if grant.is_by_root() { "root".to_owned() } else { names.label(&grant.signer()) };
-                row.renamed("member.joined")
+                line.renamed("member.joined")
                     .with("role", grant.role().to_string())
                     .with("invited_by", inviter)
             }
-            Event::Alive { id, .. } => self.end(now, id, row),
+            Event::Alive { id, .. } => self.end(now, id, line),
             Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
                 self.begin(now, id, membership);
-                row
+                line
             }
             Event::Down { id, .. } => {
-                row.with_after("phi", "silent_ms", millis(&self.begin(now, id, membership)))
+                line.with_after("phi", "silent_ms", millis(&self.begin(now, id, membership)))
             }
             Event::Left { id, .. } | Event::Evicted { id, .. } | Event::Expired { id, .. } => {
                 self.since.remove(id);
                 self.unreachable.remove(id);
-                row
+                line
             }
-            _ => row,
+            _ => line,
         }
     }
 
@@ -89,9 +91,9 @@ impl Absences {
         silent + now.since(at)
     }
 
-    fn end(&mut self, now: Moment, id: &NodeId, row: LogEvent) -> LogEvent {
+    fn end(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
         self.unreachable.remove(id);
-        row.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
+        line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
     }
 
     /// A row for each member that has become silent for as long as a verdict takes. A node that is cut off has no verifiers and
@@ -102,38 +104,38 @@ impl Absences {
         membership: &Membership,
         names: &Names,
     ) -> Vec<LogEvent> {
-        let mut rows = Vec::new();
+        let mut lines = Vec::new();
         // Phi rises slowly for a member that has stalled before, but a cut that takes one member probably takes it too.
-        let too_long =
+        let silence_max =
             self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
         for member in membership.liveness(now) {
             if member.state == State::Alive
                 && !self.since.contains_key(&member.id)
                 && let Some(heard) = member.heard
                 && (member.phi >= membership.phi_down()
-                    || member.observed && too_long.is_some_and(|long| heard >= long))
+                    || member.observed && silence_max.is_some_and(|long| heard >= long))
             {
                 self.since.insert(member.id, (now, heard));
                 self.unreachable.insert(member.id, now);
-                let row = LogEvent::about(Level::Warn, "member.unreachable", &member.id, names);
-                rows.push(row.with("silent_ms", millis(&heard)));
+                let line = LogEvent::about(Level::Warn, "member.unreachable", &member.id, names);
+                lines.push(line.with("silent_ms", millis(&heard)));
             }
         }
-        rows
+        lines
     }
 
     /// A row for each of those members that has been heard since. Its state hasn't changed, so the core has no event.
-    pub(super) fn heard_again(
+    pub(super) fn reachable_again(
         &mut self,
         now: Moment,
         membership: &Membership,
         names: &Names,
     ) -> Vec<LogEvent> {
-        let is_heard = |(id, logged): &(&NodeId, &Moment)| {
+        let has_answered = |(id, logged): &(&NodeId, &Moment)| {
             let heard = membership.member(now, id).and_then(|member| member.heard);
             heard.is_some_and(|heard| heard < now.since(**logged))
         };
-        let ids: Vec<NodeId> = self.unreachable.iter().filter(is_heard).map(|(id, _)| *id).collect();
+        let ids: Vec<NodeId> = self.unreachable.iter().filter(has_answered).map(|(id, _)| *id).collect();
         ids.iter()
             .map(|id| self.end(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
             .collect()

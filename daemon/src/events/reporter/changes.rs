@@ -25,8 +25,8 @@ impl ChangeFeed {
         replica: &Replica,
         names: &Names,
     ) -> Vec<Change> {
-        let instead = self.hidden.applied(change, replica);
-        let visible = instead.as_deref().unwrap_or(std::slice::from_ref(change));
+        let substitute = self.hidden.applied(change, replica);
+        let visible = substitute.as_deref().unwrap_or(std::slice::from_ref(change));
         visible.iter().flat_map(|change| changes(at, change, path, age_ms, replica, names)).collect()
     }
 
@@ -58,7 +58,7 @@ fn changes(
     use chinwag_crdt::What as From;
     let mut was: Vec<Bytes> = Vec::new();
     let (mut is_concurrent, mut deleted) = (false, None);
-    let whats = match &change.what {
+    let effects = match &change.what {
         From::Set { value, was: replaced, concurrent: false, .. } => {
             was = replaced.iter().map(Bytes::from).collect();
             vec![What::Set { value: value.into() }]
@@ -67,18 +67,18 @@ fn changes(
             is_concurrent = true;
             vec![merged(replica, &change.key, replaced.iter().chain([value]), &mut was)]
         }
-        From::Deleted { kind: Kind::Register, was: gone, survives: true } => {
+        From::Deleted { kind: Kind::Register, was: removed, survives: true } => {
             is_concurrent = true;
-            vec![merged(replica, &change.key, gone, &mut was)]
+            vec![merged(replica, &change.key, removed, &mut was)]
         }
-        From::Deleted { kind: Kind::Set, was: gone, survives: true } => {
-            gone.iter().map(|element| What::Rm { value: element.into() }).collect()
+        From::Deleted { kind: Kind::Set, was: removed, survives: true } => {
+            removed.iter().map(|element| What::Rm { value: element.into() }).collect()
         }
         From::Deleted { kind: Kind::Flag, .. } => vec![What::Disable {}],
-        From::Deleted { kind, was: gone, .. } => {
+        From::Deleted { kind, was: removed, .. } => {
             // A later write of the same commit may have begun it anew, and has a change of its own.
             deleted = Some(cell_kind(*kind));
-            was = gone.iter().map(Bytes::from).collect();
+            was = removed.iter().map(Bytes::from).collect();
             vec![What::Del {}]
         }
         From::Incremented { by, total } => vec![What::Incr { by: Count(*by), count: Count(*total) }],
@@ -92,10 +92,10 @@ fn changes(
         From::Enabled => vec![What::Enable {}],
         From::NoEffect => return Vec::new(),
     };
-    let mut room = CHANGE_WAS_BYTES_MAX;
+    let mut budget = CHANGE_WAS_BYTES_MAX;
     was.retain(|value| {
-        let fits = value.as_bytes().len() <= room;
-        room = if fits { room - value.as_bytes().len() } else { 0 };
+        let fits = value.as_bytes().len() <= budget;
+        budget = if fits { budget - value.as_bytes().len() } else { 0 };
         fits
     });
     let origin = match (change.dot, path) {
@@ -104,7 +104,7 @@ fn changes(
         (None, _) => String::new(),
     };
     let kinds: Vec<CellKind> = replica.kinds(&change.key).into_iter().map(cell_kind).collect();
-    let told = |what: What| Change {
+    let to_change = |what: What| Change {
         at_unix_ms: at.unix_ms(),
         key: change.key.root_str().to_owned(),
         field: change.key.fields().map(str::to_owned).collect(),
@@ -117,14 +117,14 @@ fn changes(
         concurrent: is_concurrent,
         position: None,
     };
-    whats.into_iter().map(told).collect()
+    effects.into_iter().map(to_change).collect()
 }
 
 /// What a register shows now that concurrent writes have met in it. The values that it does not show are added to `was`.
 fn merged<'a>(
     replica: &Replica,
     key: &Key,
-    gone: impl IntoIterator<Item = &'a chinwag_base::Value>,
+    removed: impl IntoIterator<Item = &'a chinwag_base::Value>,
     was: &mut Vec<Bytes>,
 ) -> What {
     let reads = match replica.get(key) {
@@ -136,7 +136,7 @@ fn merged<'a>(
         _ => None,
     });
     let (winner, siblings) = register.map_or_else(Default::default, |(value, all)| (Some(value), all));
-    for value in gone.into_iter().cloned().chain(siblings.into_iter().map(|sibling| sibling.value)) {
+    for value in removed.into_iter().cloned().chain(siblings.into_iter().map(|sibling| sibling.value)) {
         let bytes = Bytes::from(&value);
         if Some(value) != winner && !was.contains(&bytes) {
             was.push(bytes);

@@ -83,8 +83,8 @@ impl<'a> Describer<'a> {
     fn membership(&self, event: &Membership) -> LogEvent {
         match event {
             Membership::Alive { id, generation, incarnation, .. } => {
-                let row = self.member(Level::Info, "member.alive", id, incarnation);
-                row.with_some("generation", self.is_private.then(|| generation.to_string()))
+                let line = self.member(Level::Info, "member.alive", id, incarnation);
+                line.with_some("generation", self.is_private.then(|| generation.to_string()))
             }
             Membership::Tagged { id, tags, .. } => {
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -151,17 +151,20 @@ impl<'a> Describer<'a> {
         match event {
             Gossip::Applied { change, path, age_ms } => {
                 let (path, from) = arrival(*path);
-                let row = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
+                let line = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
                 // A whole cell does not show which write removed something.
-                let row = match change.dot {
-                    Some(dot) => row.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot)),
-                    None => row,
+                let line = match change.dot {
+                    Some(dot) => {
+                        line.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot))
+                    }
+                    None => line,
                 };
-                let row = row.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
-                let row = if self.is_private { row.with_effect(&change.what) } else { row };
+                let line =
+                    line.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
+                let line = if self.is_private { line.with_effect(&change.what) } else { line };
                 match from {
-                    Some(peer) => row.with("from", self.name(&peer)),
-                    None => row,
+                    Some(peer) => line.with("from", self.name(&peer)),
+                    None => line,
                 }
             }
             Gossip::Toggled { key, .. } => {
@@ -222,11 +225,11 @@ impl<'a> Describer<'a> {
                 .with("dot", dot_text(dot))
                 .with("why", why.as_str()),
             Gossip::CellsComing { from, cells, of } => {
-                let row = LogEvent::new(Level::Info, "state.coming").with("peer", self.name(from));
-                let row = row.with("cells", *cells);
+                let line = LogEvent::new(Level::Info, "state.coming").with("peer", self.name(from));
+                let line = line.with("cells", *cells);
                 match of {
-                    Some(of) => row.with("of", *of),
-                    None => row,
+                    Some(of) => line.with("of", *of),
+                    None => line,
                 }
             }
             Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "state.came")
@@ -242,8 +245,8 @@ impl<'a> Describer<'a> {
             Gossip::Replaced { from, keys, overwritten } => {
                 // After each long absence there are newer values.
                 let level = if *keys > 0 { Level::Warn } else { Level::Info };
-                let row = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
-                row.with("keys", *keys).with("overwritten", *overwritten)
+                let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
+                line.with("keys", *keys).with("overwritten", *overwritten)
             }
             Gossip::CellsRefused { from, why } => self.refused("state.refused", from, why),
             Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")

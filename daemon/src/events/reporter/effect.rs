@@ -31,8 +31,8 @@ impl LogEvent {
     pub(crate) fn with_effect(self, what: &What) -> Self {
         match what {
             What::Set { value, was, concurrent, shown } => {
-                let row = self.with("value", text(value)).with_values("was", was);
-                row.with_if("concurrent", *concurrent).with_if("hidden", !shown)
+                let line = self.with("value", text(value)).with_values("was", was);
+                line.with_if("concurrent", *concurrent).with_if("hidden", !shown)
             }
             What::Deleted { kind, was, survives } => {
                 self.with("kind", kind.as_str()).with_values("was", was).with_if("survives", *survives)
@@ -48,8 +48,8 @@ impl LogEvent {
         }
     }
 
-    fn with_if(self, name: &str, is_so: bool) -> Self {
-        self.with_some(name, is_so.then_some(true))
+    fn with_if(self, name: &str, is_set: bool) -> Self {
+        self.with_some(name, is_set.then_some(true))
     }
 
     fn with_values(self, name: &str, values: &[Value]) -> Self {

@@ -36,14 +36,14 @@ impl Hidden {
     /// What watchers receive when values of a cell are hidden or shown again. `stored` is from [`Replica::take_toggled`].
     pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
-        let whats = match self.0.remove(key) {
+        let effects = match self.0.remove(key) {
             Some(sent) => difference(sent.content.as_ref(), content.as_ref()),
             None => stored.iter().flat_map(|stored| difference(Some(stored), content.as_ref())).collect(),
         };
         if has_hidden {
             self.0.insert(key.clone(), Sent { content, stored: replica.cell_digest(key) });
         }
-        whats
+        effects
             .into_iter()
             .map(|what| Change { key: key.clone(), dot: None, hlc: None, what, local: false })
             .collect()
@@ -54,25 +54,33 @@ impl Hidden {
 fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<What> {
     let (before, after) = (Parts::of(before), Parts::of(after));
     let deleted = |kind, was| What::Deleted { kind, was, survives: false };
-    let mut whats = Vec::new();
+    let mut effects = Vec::new();
     let was: Vec<Value> = before.value.into_iter().cloned().collect();
     match after.value {
         Some(value) if before.value != after.value => {
-            whats.push(What::Set { value: value.clone(), was, concurrent: after.has_siblings, shown: true });
+            effects.push(What::Set {
+                value: value.clone(),
+                was,
+                concurrent: after.has_siblings,
+                shown: true,
+            });
         }
-        None if before.value.is_some() => whats.push(deleted(Kind::Register, was)),
+        None if before.value.is_some() => effects.push(deleted(Kind::Register, was)),
         _ => {}
     }
-    whats.extend(
-        before.elements.difference(&after.elements).map(|gone| What::Removed { element: (*gone).clone() }),
+    effects.extend(
+        before
+            .elements
+            .difference(&after.elements)
+            .map(|removed| What::Removed { element: (*removed).clone() }),
     );
-    whats.extend(
+    effects.extend(
         after.elements.difference(&before.elements).map(|new| What::Added { element: (*new).clone() }),
     );
     if before.is_on != after.is_on {
-        whats.push(if after.is_on { What::Enabled } else { deleted(Kind::Flag, Vec::new()) });
+        effects.push(if after.is_on { What::Enabled } else { deleted(Kind::Flag, Vec::new()) });
     }
-    whats
+    effects
 }
 
 /// The parts of a cell's content that can have a lease.

@@ -15,34 +15,34 @@ const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
 /// The changes, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
-    changes: VecDeque<Traced>,
+    changes: VecDeque<Tracked>,
     /// Number of the oldest ones that have reached all members.
-    settled: usize,
+    complete: usize,
 }
 
 #[derive(Debug)]
-struct Traced {
+struct Tracked {
     dot: Dot,
     /// `on`, `of` and `lacked_by` are filled in on request.
     shown: LatestWrite,
     /// The time from the write until it became visible here.
     age_ms: u64,
-    way: Way,
+    replication: Replication,
 }
 
 /// How far a change has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Replication {
     /// This member is not known to have it. Members before it, in id order, are.
-    LackedFrom(NodeId),
+    MissingOn(NodeId),
     /// All members had it.
-    Everywhere,
+    Complete,
 }
 
 impl Latest {
     /// Adds a change that became visible `age_ms` after it was written.
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
-        let (what, cut) = shortened(&change.what);
+        let (what, cut) = truncated(&change.what);
         let shown = LatestWrite {
             at_unix_ms: change.at_unix_ms,
             key: change.key.clone(),
@@ -55,34 +55,34 @@ impl Latest {
             after_ms: None,
             lacked_by: Vec::new(),
         };
-        self.changes.push_back(Traced { dot, shown, age_ms, way: Way::LackedFrom(FIRST_ID) });
+        self.changes.push_back(Tracked { dot, shown, age_ms, replication: Replication::MissingOn(FIRST_ID) });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
-            self.settled = self.settled.saturating_sub(1);
+            self.complete = self.complete.saturating_sub(1);
         }
     }
 
     /// Notes which changes have reached all members. Call it when their clocks may have changed.
-    pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        let is_settled = |change: &&Traced| change.way == Way::Everywhere;
-        self.settled += self.changes.range(self.settled..).take_while(is_settled).count();
-        if self.settled == self.changes.len() {
+    pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
+        let is_complete = |change: &&Tracked| change.replication == Replication::Complete;
+        self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
+        if self.complete == self.changes.len() {
             return;
         }
         let now = now();
         // A peer that lacks one change usually lacks the later ones too.
         let mut behind = None;
-        for change in self.changes.range_mut(self.settled..) {
-            let Way::LackedFrom(first) = change.way else { continue };
+        for change in self.changes.range_mut(self.complete..) {
+            let Replication::MissingOn(first) = change.replication else { continue };
             if behind == Some(first) {
                 continue;
             }
             if let Some((peer, _)) = gossip.holders(change.dot, first).find(|(_, has)| !has) {
-                change.way = Way::LackedFrom(peer);
+                change.replication = Replication::MissingOn(peer);
                 behind = Some(peer);
                 continue;
             }
-            change.way = Way::Everywhere;
+            change.replication = Replication::Complete;
             let here_for_ms = now.unix_ms().saturating_sub(change.shown.at_unix_ms);
             change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
         }
@@ -108,7 +108,7 @@ impl Latest {
 }
 
 /// A change with at most [`LATEST_VALUE_BYTES_MAX`] of its value, and whether it was cut.
-fn shortened(what: &What) -> (What, bool) {
+fn truncated(what: &What) -> (What, bool) {
     let mut what = what.clone();
     let (What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value }) = &mut what
     else {

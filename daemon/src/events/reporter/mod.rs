@@ -32,7 +32,7 @@ use writes::WriteLog;
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
-    log: EventSink,
+    events: EventSink,
     latest: Latest,
     changes: ChangeFeed,
     absences: Absences,
@@ -43,11 +43,12 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    pub(crate) fn new(me: NodeId, name: Name, log: EventSink, is_private: bool) -> Self {
+    pub(crate) fn new(me: NodeId, name: Name, events: EventSink, is_private: bool) -> Self {
         let mut names = Names::default();
         names.insert(me, &name);
-        let (latest, absences, writes) = (Latest::default(), Absences::default(), WriteLog::new(log.clone()));
-        Reporter { names, log, latest, changes: ChangeFeed::default(), absences, writes, is_private }
+        let (latest, absences, writes) =
+            (Latest::default(), Absences::default(), WriteLog::new(events.clone()));
+        Reporter { names, events, latest, changes: ChangeFeed::default(), absences, writes, is_private }
     }
 
     /// Notes the members that a starting node remembers: they aren't new when they appear.
@@ -56,7 +57,7 @@ impl Reporter {
     }
 
     /// Learns a member's name.
-    pub(crate) fn knows(&mut self, id: NodeId, name: &Name) {
+    pub(crate) fn learn_name(&mut self, id: NodeId, name: &Name) {
         self.names.insert(id, name);
     }
 
@@ -71,7 +72,7 @@ impl Reporter {
         {
             if !membership.is_member(&id) {
                 self.names.insert(id, name);
-                self.names.part(&id);
+                self.names.mark_removed(&id);
             }
         }
     }
@@ -83,11 +84,11 @@ impl Reporter {
 
     /// How often each event has happened since the start.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.log.counts().into_iter()
+        self.events.counts().into_iter()
     }
 
     /// Logs and publishes an event of the node.
-    pub(crate) fn node_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
+    pub(crate) fn on_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
@@ -95,56 +96,56 @@ impl Reporter {
                 if let Some(dot) = change.dot {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
-                self.log.bus().tell_changes(changes);
+                self.events.bus().publish_changes(changes);
                 // The row takes longer to build than the write takes to apply.
-                if self.log.is_enabled(Level::Debug) {
-                    self.log.emit_at(at, self.describe(event));
+                if self.events.is_enabled(Level::Debug) {
+                    self.events.emit_at(at, self.describe(event));
                 } else {
-                    self.log.count(WRITE_APPLIED);
+                    self.events.count(WRITE_APPLIED);
                 }
                 self.writes.applied((now, at), change, (*path, *age_ms), replica, &self.names);
             }
             Event::Gossip(Gossip::Toggled { key, stored }) => {
                 let changes = self.changes.toggled(at, key, stored, replica, &self.names);
-                self.log.bus().tell_changes(changes);
-                self.log.emit_at(at, self.describe(event));
+                self.events.bus().publish_changes(changes);
+                self.events.emit_at(at, self.describe(event));
             }
             Event::Gossip(gossip) => {
                 if matches!(gossip, Gossip::CaughtUp { .. } | Gossip::Converged { .. }) {
-                    self.log_heard_again(now, at, node);
+                    self.log_reachable_again(now, at, node);
                 }
-                let row = match gossip {
+                let line = match gossip {
                     Gossip::Replaced { .. } => self.describe(event).with("file", file_name(at)),
                     Gossip::Converged { .. } => self.describe(event).with_after("of", "keys", replica.len()),
                     _ => self.describe(event),
                 };
-                self.writes.event((now, at), gossip, row, replica, &self.names);
+                self.writes.event((now, at), gossip, line, replica, &self.names);
             }
             Event::Membership(membership) => {
                 if let Membership::Alive { id, name, .. } = membership {
-                    self.knows(*id, name);
+                    self.learn_name(*id, name);
                 }
-                let row = self.describe(event);
-                let row = self.absences.describe(now, membership, row, node.membership(), &self.names);
-                self.log.emit_at(at, row);
+                let line = self.describe(event);
+                let line = self.absences.describe(now, membership, line, node.membership(), &self.names);
+                self.events.emit_at(at, line);
             }
-            Event::Dht(_) | Event::FrameRefused { .. } => self.log.emit_at(at, self.describe(event)),
+            Event::Dht(_) | Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(event)),
         }
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
-            self.absences.has_met_overlay(node.membership());
+            self.absences.on_members_known(node.membership());
         }
     }
 
     /// Logs the members that are silent without a verdict, or no longer. Call it once a second.
     pub(crate) fn check_silence(&mut self, now: Moment, at: WallTime, node: &Node) {
-        self.log_heard_again(now, at, node);
-        let rows = self.absences.newly_unreachable(now, node.membership(), &self.names);
-        rows.into_iter().for_each(|row| self.log.emit_at(at, row));
+        self.log_reachable_again(now, at, node);
+        let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);
+        lines.into_iter().for_each(|line| self.events.emit_at(at, line));
     }
 
-    fn log_heard_again(&mut self, now: Moment, at: WallTime, node: &Node) {
-        let rows = self.absences.heard_again(now, node.membership(), &self.names);
-        rows.into_iter().for_each(|row| self.log.emit_at(at, row));
+    fn log_reachable_again(&mut self, now: Moment, at: WallTime, node: &Node) {
+        let lines = self.absences.reachable_again(now, node.membership(), &self.names);
+        lines.into_iter().for_each(|line| self.events.emit_at(at, line));
     }
 
     /// Logs the lines that were held back and are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].
@@ -164,8 +165,8 @@ impl Reporter {
     }
 
     /// Notes which of the latest changes have reached all members.
-    pub(crate) fn follow(&mut self, now: impl FnOnce() -> WallTime, gossip: &Replication) {
-        self.latest.follow(now, gossip);
+    pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Replication) {
+        self.latest.track_replication(now, gossip);
     }
 
     /// The latest changes, and which members have them.
@@ -175,7 +176,7 @@ impl Reporter {
 
     /// Emits an event from outside the node, such as one of the network.
     pub(crate) fn emit(&self, event: LogEvent) {
-        self.log.emit(event);
+        self.events.emit(event);
     }
 
     fn describe(&self, event: &Event) -> LogEvent {

@@ -83,7 +83,7 @@ impl World {
         WallTime::from_unix_ms(1_800_000_000_000 + self.hosts.now().as_millis())
     }
 
-    fn passes(&self, one: usize, other: usize) -> bool {
+    fn is_reachable(&self, one: usize, other: usize) -> bool {
         !self.is_cut || one != CLEO && other != CLEO
     }
 
@@ -113,7 +113,7 @@ impl World {
 
     /// The events of a host's default log since a time.
     fn events(&self, host: usize, since: WallTime) -> Vec<NodeEvent> {
-        let mut events = self.reporters[host].log.kept(Level::Info);
+        let mut events = self.reporters[host].events.backlog(Level::Info);
         events.retain(|event| event.at_unix_ms >= since.unix_ms());
         events
     }
@@ -128,7 +128,7 @@ impl World {
 
     /// Checks that the log has lines with these beginnings, in this order.
     #[track_caller]
-    fn logs(&self, host: usize, since: WallTime, expected: &[&str]) {
+    fn assert_logs(&self, host: usize, since: WallTime, expected: &[&str]) {
         let lines = self.lines(host, since);
         let mut rest = lines.iter();
         for start in expected {
@@ -165,14 +165,14 @@ impl chinwag_world::World for World {
         match output {
             Output::Send { to, lane, bytes, .. } => {
                 let to = self.hosts.host_of(&to).unwrap();
-                if self.links.contains(&(host, to)) && self.passes(host, to) {
+                if self.links.contains(&(host, to)) && self.is_reachable(host, to) {
                     self.hosts.put(now + 2 * MS, to, Due::Frame(self.hosts.id(host), lane, bytes));
                 }
             }
             Output::Persist { batch, .. } => self.hosts.put(now + 5 * MS, host, Due::Fsynced(batch)),
             Output::Checkpoint { .. } => self.feed(host, chinwag_gossip::Input::Checkpointed.into()),
             Output::Dial { peer, .. } => match self.hosts.host_of(&peer).unwrap() {
-                to if self.passes(host, to) => self.connect(host, to),
+                to if self.is_reachable(host, to) => self.connect(host, to),
                 _ => {
                     let why = chinwag_membership::DialFailure::TimedOut;
                     self.feed(host, chinwag_membership::Input::DialFailed { peer, why }.into());
@@ -185,7 +185,7 @@ impl chinwag_world::World for World {
                 }
             }
             Output::Event(event) => {
-                self.reporters[host].node_event(now, wall, &event, self.hosts.core(host).unwrap())
+                self.reporters[host].on_event(now, wall, &event, self.hosts.core(host).unwrap())
             }
             _ => {}
         }
@@ -207,23 +207,35 @@ impl chinwag_world::World for World {
 }
 
 #[test]
-fn members_log_a_newcomer_as_joined_and_it_finds_them_alive() {
+fn members_log_a_new_member_as_joined_and_it_logs_them_as_alive() {
     let (world, start) = (World::new(), WallTime::default());
-    world.logs(0, start, &["member.joined name=bob role=member invited_by=ada", "member.joined name=cleo"]);
-    world.logs(1, start, &["member.alive name=ada", "member.joined name=cleo role=member invited_by=ada"]);
+    world.assert_logs(
+        0,
+        start,
+        &["member.joined name=bob role=member invited_by=ada", "member.joined name=cleo"],
+    );
+    world.assert_logs(
+        1,
+        start,
+        &["member.alive name=ada", "member.joined name=cleo role=member invited_by=ada"],
+    );
     assert!(!world.lines(CLEO, start).concat().contains("member.joined"));
 }
 
 #[test]
-fn a_write_is_two_lines_on_each_member_and_no_level_has_its_value() {
+fn a_write_logs_two_lines_on_each_member_and_never_its_value() {
     let mut world = World::new();
-    let (since, _debug) = (world.wall(), world.reporters[1].log.read(Level::Trace, None));
+    let (since, _debug) = (world.wall(), world.reporters[1].events.subscribe(Level::Trace, None));
     world.set(0, "pin", "secret");
     world.run(5 * SECOND);
-    world.logs(0, since, &["write.local key=pin op=set", "converged members=3/3 keys=1 digest="]);
-    world.logs(1, since, &["write.received key=pin op=set from=ada delay=", "converged members=3/3 keys=1"]);
+    world.assert_logs(0, since, &["write.local key=pin op=set", "converged members=3/3 keys=1 digest="]);
+    world.assert_logs(
+        1,
+        since,
+        &["write.received key=pin op=set from=ada delay=", "converged members=3/3 keys=1"],
+    );
     assert_eq!([0, 1, 2].map(|host| world.lines(host, since).len()), [2; 3]);
-    let all = world.reporters[1].log.kept(Level::Trace);
+    let all = world.reporters[1].events.backlog(Level::Trace);
     let applied = all.iter().find(|event| event.event == WRITE_APPLIED).unwrap();
     assert!(
         applied.fields.keys().eq(["key", "origin", "dot", "age_ms", "path", "op", "from"]),
@@ -251,7 +263,7 @@ fn partition(lasts: Duration) -> (World, WallTime) {
 }
 
 #[test]
-fn each_log_alone_has_the_story_of_a_partition() {
+fn each_member_logs_a_partition_its_sync_and_its_conflict() {
     // In the shorter one cleo reaches no verdict, because it has no verifiers.
     for lasts in [20 * SECOND, 60 * SECOND] {
         let (world, since) = partition(lasts);
@@ -259,7 +271,7 @@ fn each_log_alone_has_the_story_of_a_partition() {
         let converged = "converged members=3/3 keys=8";
         for host in [0, 1] {
             let sync = "sync.done peer=cleo received=5 sent=4 by=anti-entropy";
-            world.logs(
+            world.assert_logs(
                 host,
                 since,
                 &["member.down name=cleo", "member.alive name=cleo away=", sync, conflict, converged],
@@ -267,9 +279,9 @@ fn each_log_alone_has_the_story_of_a_partition() {
         }
         for name in ["ada", "bob"] {
             let [missing, back] = ["unreachable", "alive"].map(|state| format!("member.{state} name={name}"));
-            world.logs(CLEO, since, &[&missing, &back, converged]);
+            world.assert_logs(CLEO, since, &[&missing, &back, converged]);
         }
-        world.logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
+        world.assert_logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
         for host in 0..3 {
             let events = world.events(host, since);
             let away: Vec<f64> =
@@ -320,7 +332,7 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
 }
 
 #[test]
-fn an_idle_hour_gives_no_line_also_while_a_member_is_off() {
+fn an_idle_overlay_logs_nothing_even_with_a_member_down() {
     let mut world = World::new();
     world.set(0, "k", "v");
     for is_cut in [false, true] {

@@ -13,31 +13,31 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Ordinary lines that are logged at once within a second. The rest of the limit is for [`Kind::Urgent`] ones.
+/// Ordinary lines that are logged at once within a second. The rest of the limit is for [`Priority::Urgent`] ones.
 const BURST: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
 /// How a line is treated under load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum Priority {
     /// It marks the end of a partition, and is held only if the limit is reached.
     Urgent,
     /// It says that members agree. Only the latest counts, and only until the state changes.
     Agreement,
-    Other,
+    Normal,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// When the lines of the last second were logged.
     recent: VecDeque<Moment>,
-    held: Option<Held>,
+    deferred: Option<Deferred>,
 }
 
 /// The lines of one second.
 #[derive(Debug, Default)]
-struct Held {
+struct Deferred {
     until: Moment,
-    lines: usize,
+    offered: usize,
     writes: Writes,
     /// One for each name.
     others: Vec<LogEvent>,
@@ -59,49 +59,50 @@ impl Throttle {
         &mut self,
         now: Moment,
         author: Option<NodeId>,
-        row: impl FnOnce() -> LogEvent,
+        line: impl FnOnce() -> LogEvent,
     ) -> Option<LogEvent> {
-        let Some(held) = self.hold(now, Kind::Other) else { return Some(row()) };
-        held.agreement = None;
-        let writes = &mut held.writes;
+        let Some(deferred) = self.defer(now, Priority::Normal) else { return Some(line()) };
+        deferred.agreement = None;
+        let writes = &mut deferred.writes;
         *if author.is_some() { &mut writes.received } else { &mut writes.local } += 1;
         writes.authors.extend(author);
-        writes.first.get_or_insert_with(row);
+        writes.first.get_or_insert_with(line);
         None
     }
 
     /// Returns a line if it may be logged now.
-    pub(super) fn line(&mut self, now: Moment, kind: Kind, row: LogEvent) -> Option<LogEvent> {
-        let Some(held) = self.hold(now, kind) else { return Some(row) };
-        if kind == Kind::Agreement {
-            held.agreement = Some(row);
-        } else if let Some(at) = held.others.iter().position(|first| first.name() == row.name()) {
-            let first = held.others.remove(at);
-            held.others.insert(at, first.with_suppressed(row.events()));
+    pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogEvent) -> Option<LogEvent> {
+        let Some(deferred) = self.defer(now, priority) else { return Some(line) };
+        if priority == Priority::Agreement {
+            deferred.agreement = Some(line);
+        } else if let Some(at) = deferred.others.iter().position(|first| first.name() == line.name()) {
+            let first = deferred.others.remove(at);
+            deferred.others.insert(at, first.with_suppressed(line.occurrences()));
         } else {
-            held.others.push(row);
+            deferred.others.push(line);
         }
         None
     }
 
     /// The members no longer agree, or a newer line says that they do.
     pub(super) fn drop_agreement(&mut self) {
-        self.held.iter_mut().for_each(|held| held.agreement = None);
+        self.deferred.iter_mut().for_each(|deferred| deferred.agreement = None);
     }
 
     /// Where to hold a line; `None` if it is logged now.
-    fn hold(&mut self, now: Moment, kind: Kind) -> Option<&mut Held> {
-        let has_room = match kind {
-            Kind::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
-            Kind::Agreement | Kind::Other => self.held.is_none() && self.logged(now) < BURST,
+    fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut Deferred> {
+        let has_capacity = match priority {
+            Priority::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
+            Priority::Agreement | Priority::Normal => self.deferred.is_none() && self.logged(now) < BURST,
         };
-        if has_room {
+        if has_capacity {
             self.recent.push_back(now);
             return None;
         }
-        let held = self.held.get_or_insert_with(|| Held { until: now + SECOND, ..Held::default() });
-        held.lines += 1;
-        Some(held)
+        let deferred =
+            self.deferred.get_or_insert_with(|| Deferred { until: now + SECOND, ..Deferred::default() });
+        deferred.offered += 1;
+        Some(deferred)
     }
 
     /// The number of lines within the last second.
@@ -113,56 +114,58 @@ impl Throttle {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {
-        self.held.as_ref().map(|held| held.until)
+        self.deferred.as_ref().map(|deferred| deferred.until)
     }
 
     /// Ends the present second early, so that an urgent line doesn't overtake the held ones.
-    pub(super) fn hurry(&mut self, now: Moment) {
-        self.held.iter_mut().for_each(|held| held.until = now);
+    pub(super) fn expire_now(&mut self, now: Moment) {
+        self.deferred.iter_mut().for_each(|deferred| deferred.until = now);
     }
 
     /// The lines for a second that has ended.
     pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<LogEvent> {
-        let Some(mut held) = self.held.take_if(|held| held.until <= now) else { return Vec::new() };
-        let room = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.logged(now));
-        let rows = held.take(room, names);
-        self.recent.extend(rows.iter().map(|_| now));
-        if held.lines > BURST || rows.len() == room {
-            self.held = Some(Held { until: now + SECOND, lines: 0, ..held });
+        let Some(mut deferred) = self.deferred.take_if(|deferred| deferred.until <= now) else {
+            return Vec::new();
+        };
+        let capacity = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.logged(now));
+        let lines = deferred.take(capacity, names);
+        self.recent.extend(lines.iter().map(|_| now));
+        if deferred.offered > BURST || lines.len() == capacity {
+            self.deferred = Some(Deferred { until: now + SECOND, offered: 0, ..deferred });
         }
-        rows
+        lines
     }
 
     /// All held lines.
     pub(super) fn close(&mut self, names: &Names) -> Vec<LogEvent> {
-        self.held.take().map_or_else(Vec::new, |mut held| held.take(usize::MAX, names))
+        self.deferred.take().map_or_else(Vec::new, |mut deferred| deferred.take(usize::MAX, names))
     }
 }
 
-impl Held {
-    /// Removes up to `room` lines.
-    fn take(&mut self, room: usize, names: &Names) -> Vec<LogEvent> {
-        let mut rows = Vec::new();
-        if room > 0 {
-            rows.extend(std::mem::take(&mut self.writes).into_row(names));
+impl Deferred {
+    /// Removes up to `capacity` lines.
+    fn take(&mut self, capacity: usize, names: &Names) -> Vec<LogEvent> {
+        let mut lines = Vec::new();
+        if capacity > 0 {
+            lines.extend(std::mem::take(&mut self.writes).into_line(names));
         }
-        let others = self.others.len().min(room - rows.len());
-        rows.extend(self.others.drain(..others));
-        if rows.len() < room {
-            rows.extend(self.agreement.take());
+        let others = self.others.len().min(capacity - lines.len());
+        lines.extend(self.others.drain(..others));
+        if lines.len() < capacity {
+            lines.extend(self.agreement.take());
         }
-        rows
+        lines
     }
 }
 
 impl Writes {
-    fn into_row(self, names: &Names) -> Option<LogEvent> {
+    fn into_line(self, names: &Names) -> Option<LogEvent> {
         if self.local + self.received <= 1 {
             return self.first;
         }
         let some = |count: u64| Some(count).filter(|count| *count > 0);
-        let row = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
-        Some(row.with_some("received", some(self.received)).with_names("from", &self.authors, names))
+        let line = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
+        Some(line.with_some("received", some(self.received)).with_names("from", &self.authors, names))
     }
 }
 
@@ -177,39 +180,39 @@ mod tests {
     proptest! {
         /// Each step is a pause in milliseconds and a kind of line.
         #[test]
-        fn no_second_has_too_many_lines_and_only_agreements_are_lost(
+        fn the_line_rate_is_bounded_and_only_convergence_lines_are_dropped(
             steps in prop::collection::vec((prop_oneof![9 => 0_u64..20, 1 => 0_u64..1_500], 0_usize..20), 1..400),
         ) {
             let (mut throttle, names) = (Throttle::default(), Names::default());
             let (mut now, mut offered, mut logged) = (Moment::ZERO, 0, Vec::new());
             for (pause, which) in steps {
                 now += Duration::from_millis(pause);
-                logged.extend(throttle.flush(now, &names).into_iter().map(|row| (now, row)));
-                let row = |name| LogEvent::new(Level::Info, name);
+                logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
+                let named = |name| LogEvent::new(Level::Info, name);
                 offered += u64::from(which != 12);
                 let line = match which {
-                    0..12 => throttle.line(now, Kind::Other, row(NAMES[which])),
-                    12 => throttle.line(now, Kind::Agreement, row("converged")),
+                    0..12 => throttle.line(now, Priority::Normal, named(NAMES[which])),
+                    12 => throttle.line(now, Priority::Agreement, named("converged")),
                     13 => {
-                        throttle.hurry(now);
-                        logged.extend(throttle.flush(now, &names).into_iter().map(|row| (now, row)));
-                        throttle.line(now, Kind::Urgent, row("sync.done"))
+                        throttle.expire_now(now);
+                        logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
+                        throttle.line(now, Priority::Urgent, named("sync.done"))
                     }
-                    _ => throttle.write(now, None, || row("write.local")),
+                    _ => throttle.write(now, None, || named("write.local")),
                 };
-                logged.extend(line.map(|row| (now, row)));
+                logged.extend(line.map(|line| (now, line)));
             }
             while let Some(due) = throttle.next_deadline() {
                 now = now.max(due);
-                logged.extend(throttle.flush(now, &names).into_iter().map(|row| (now, row)));
+                logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
             }
             for lines in logged.windows(LOG_LINES_PER_SECOND_MAX + 1) {
                 prop_assert!(lines[0].0 + SECOND <= lines[LOG_LINES_PER_SECOND_MAX].0, "{lines:?}");
             }
-            let stands_for = |(_, row): (Moment, LogEvent)| match row.name() {
+            let stands_for = |(_, line): (Moment, LogEvent)| match line.name() {
                 "converged" => 0,
-                "writes" => row.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
-                _ => row.events(),
+                "writes" => line.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
+                _ => line.occurrences(),
             };
             prop_assert_eq!(logged.into_iter().map(stands_for).sum::<u64>(), offered);
         }

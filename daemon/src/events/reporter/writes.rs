@@ -3,7 +3,7 @@
 //! Each write is in it once: in a line of its own, in the sum of a second under load, or in the numbers of a catch-up.
 
 use super::LogEvent;
-use super::throttle::{Kind, Throttle};
+use super::throttle::{Priority, Throttle};
 use crate::events::EventSink;
 use crate::events::names::{Names, in_command};
 use crate::events::reporter::effect::op;
@@ -16,14 +16,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A difference that lasted longer is more than a write on its way, and its end is logged also under load.
-const LASTING: Duration = Duration::from_secs(1);
+const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
 /// Now, by both clocks.
 type Now = (Moment, WallTime);
 
 #[derive(Debug)]
 pub(super) struct WriteLog {
-    log: EventSink,
+    events: EventSink,
     throttle: Throttle,
     is_catching_up: bool,
     /// Keys with new conflicts. They wait for the end of the commit or catch-up, which may also bring the write that ends them.
@@ -33,9 +33,9 @@ pub(super) struct WriteLog {
 }
 
 impl WriteLog {
-    pub(super) fn new(log: EventSink) -> Self {
+    pub(super) fn new(events: EventSink) -> Self {
         let (throttle, conflicts) = Default::default();
-        WriteLog { log, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
+        WriteLog { events, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
     }
 
     /// A write has become visible, by a path and after so many milliseconds.
@@ -70,24 +70,31 @@ impl WriteLog {
             }
         };
         let name = if author.is_some() { "write.received" } else { "write.local" };
-        let row = || {
-            let row = with_key(LogEvent::new(Level::Info, name), &change.key).with("op", op(&change.what));
-            let row = row.with_some("from", author.map(|author| names.label(&author)));
-            row.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
+        let line = || {
+            let line = with_key(LogEvent::new(Level::Info, name), &change.key).with("op", op(&change.what));
+            let line = line.with_some("from", author.map(|author| names.label(&author)));
+            line.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
         };
-        self.log.count(name);
-        if let Some(row) = self.throttle.write(now, author, row) {
-            self.log.publish(at, row);
+        self.events.count(name);
+        if let Some(line) = self.throttle.write(now, author, line) {
+            self.events.publish(at, line);
         }
     }
 
     /// Any other event of the replicated state, with its row.
-    pub(super) fn event(&mut self, now: Now, event: &Event, row: LogEvent, replica: &Replica, names: &Names) {
-        let kind = match event {
-            Event::CaughtUp { .. } => Kind::Urgent,
-            Event::Converged { after, .. } if *after >= LASTING => Kind::Urgent,
-            Event::Converged { .. } | Event::Partial { .. } => Kind::Agreement,
-            _ => Kind::Other,
+    pub(super) fn event(
+        &mut self,
+        now: Now,
+        event: &Event,
+        line: LogEvent,
+        replica: &Replica,
+        names: &Names,
+    ) {
+        let priority = match event {
+            Event::CaughtUp { .. } => Priority::Urgent,
+            Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
+            Event::Converged { .. } | Event::Partial { .. } => Priority::Agreement,
+            _ => Priority::Normal,
         };
         match event {
             Event::CatchUpBegan => self.is_catching_up = true,
@@ -101,17 +108,18 @@ impl WriteLog {
             }
             _ => {}
         }
-        if kind == Kind::Urgent && row.level() >= Level::Info {
-            self.throttle.hurry(now.0);
-            self.log_held(now, names);
+        if priority == Priority::Urgent && line.level() >= Level::Info {
+            self.throttle.expire_now(now.0);
+            self.log_deferred(now, names);
         }
-        self.offer(now, kind, row);
+        self.offer(now, priority, line);
     }
 
-    fn offer(&mut self, (now, at): Now, kind: Kind, row: LogEvent) {
-        self.log.count(row.name());
-        let row = if row.level() < Level::Info { Some(row) } else { self.throttle.line(now, kind, row) };
-        row.into_iter().for_each(|row| self.log.publish(at, row));
+    fn offer(&mut self, (now, at): Now, priority: Priority, line: LogEvent) {
+        self.events.count(line.name());
+        let line =
+            if line.level() < Level::Info { Some(line) } else { self.throttle.line(now, priority, line) };
+        line.into_iter().for_each(|line| self.events.publish(at, line));
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {
@@ -128,45 +136,45 @@ impl WriteLog {
         if !self.is_catching_up {
             self.log_conflicts((now, at), replica, names);
         }
-        self.log_held((now, at), names);
+        self.log_deferred((now, at), names);
     }
 
-    fn log_held(&mut self, (now, at): Now, names: &Names) {
-        self.throttle.flush(now, names).into_iter().for_each(|row| self.log.publish(at, row));
+    fn log_deferred(&mut self, (now, at): Now, names: &Names) {
+        self.throttle.flush(now, names).into_iter().for_each(|line| self.events.publish(at, line));
     }
 
     pub(super) fn close(&mut self, (now, at): Now, replica: &Replica, names: &Names) {
         self.log_conflicts((now, at), replica, names);
-        self.throttle.close(names).into_iter().for_each(|row| self.log.publish(at, row));
+        self.throttle.close(names).into_iter().for_each(|line| self.events.publish(at, line));
     }
 
     fn log_conflicts(&mut self, now: Now, replica: &Replica, names: &Names) {
         let mut more = std::mem::take(&mut self.more_conflicts);
         for key in std::mem::take(&mut self.conflicts) {
             if let Some((key, conflict)) = replica.conflict(&key) {
-                let row = conflict_row(&key, &conflict, names).with_suppressed(std::mem::take(&mut more));
-                self.offer(now, Kind::Other, row);
+                let line = conflict_line(&key, &conflict, names).with_suppressed(std::mem::take(&mut more));
+                self.offer(now, Priority::Normal, line);
             }
         }
     }
 }
 
-fn with_key(row: LogEvent, key: &Key) -> LogEvent {
+fn with_key(line: LogEvent, key: &Key) -> LogEvent {
     let fields: Vec<&str> = key.fields().collect();
-    row.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
+    line.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
 }
 
 /// Names the authors of concurrent values, never the values.
-fn conflict_row(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
-    let row = with_key(LogEvent::new(Level::Warn, "conflict"), key);
-    let row = match conflict {
+fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
+    let line = with_key(LogEvent::new(Level::Warn, "conflict"), key);
+    let line = match conflict {
         Conflict::Values(siblings) => {
             let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);
-            row.with_some("shown", authors.next().map(|id| names.label(id)))
+            line.with_some("shown", authors.next().map(|id| names.label(id)))
                 .with_names("also", authors, names)
         }
         Conflict::Kinds(kinds) => {
-            row.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
+            line.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
         }
     };
     // Another member chooses the key, so a command that a person may paste has it only if a shell leaves it alone.
@@ -177,5 +185,5 @@ fn conflict_row(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
         true => format!("chinwag get {} --siblings", in_command(key)),
         false => "chinwag keys --conflicts".to_owned(),
     };
-    row.with("try", command)
+    line.with("try", command)
 }

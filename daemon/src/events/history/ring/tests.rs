@@ -1,6 +1,6 @@
 //! The ring in virtual time.
 
-use super::super::file::{self, FILE_BYTES, Page};
+use super::super::file::{self, FILE_BYTES, Update};
 use super::*;
 use chinwag_base::MarkKind;
 use proptest::prelude::*;
@@ -22,8 +22,8 @@ fn ring() -> Ring {
     Ring::new(id(0), 7, at(0.0))
 }
 
-fn seen(n: u64, mark: Mark) -> Seen {
-    Seen { id: id(n), mark, connected: true }
+fn sample(n: u64, mark: Mark) -> Sample {
+    Sample { id: id(n), mark, connected: true }
 }
 
 /// The marks of a member in the complete seconds since [`START`].
@@ -35,10 +35,10 @@ fn marks(ring: &Ring, n: u64) -> Vec<MarkKind> {
 }
 
 #[test]
-fn a_death_of_100_ms_leaves_its_mark() {
+fn a_down_event_between_two_samples_marks_its_second() {
     let mut ring = ring();
     for second in 0..4 {
-        ring.look(at(f64::from(second) + 0.3), [seen(1, Mark::IN_SYNC)]);
+        ring.sample(at(f64::from(second) + 0.3), [sample(1, Mark::IN_SYNC)]);
         if second == 1 {
             ring.mark(at(1.5), id(1), Mark::DOWN);
         }
@@ -48,14 +48,14 @@ fn a_death_of_100_ms_leaves_its_mark() {
 }
 
 #[test]
-fn seconds_are_blank_while_the_process_stands_still() {
+fn seconds_are_blank_while_the_process_is_stalled() {
     let mut ring = ring();
     // A look every 1.05 s passes over a second now and then, which is no stall.
     let drifting = (0..30).map(|n| f64::from(n) * 1.05);
-    drifting.for_each(|second| ring.look(at(second), [seen(1, Mark::IN_SYNC)]));
+    drifting.for_each(|second| ring.sample(at(second), [sample(1, Mark::IN_SYNC)]));
     assert_eq!(marks(&ring, 1), [MarkKind::InSync; 30]);
-    ring.look(at(35.2), [seen(1, Mark::IN_SYNC)]);
-    ring.look(at(36.2), [seen(1, Mark::IN_SYNC)]);
+    ring.sample(at(35.2), [sample(1, Mark::IN_SYNC)]);
+    ring.sample(at(36.2), [sample(1, Mark::IN_SYNC)]);
     assert_eq!(
         marks(&ring, 1)[30..],
         [
@@ -70,27 +70,27 @@ fn seconds_are_blank_while_the_process_stands_still() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_voids_only_the_times_to_come() {
+fn a_clock_step_back_clears_only_future_seconds() {
     let mut ring = ring();
     for second in 0..100 {
-        ring.look(at(f64::from(second)), [seen(1, Mark::DOWN)]);
+        ring.sample(at(f64::from(second)), [sample(1, Mark::DOWN)]);
     }
     let rev = ring.rows_rev();
-    ring.look(at(98.0), [seen(1, Mark::IN_SYNC)]);
+    ring.sample(at(98.0), [sample(1, Mark::IN_SYNC)]);
     assert_eq!(ring.rows_rev(), rev, "a small step waits until time has caught up");
-    ring.look(at(40.0), [seen(1, Mark::IN_SYNC)]);
-    ring.look(at(41.0), [seen(1, Mark::IN_SYNC)]);
-    ring.look(at(42.0), [seen(1, Mark::IN_SYNC)]);
+    ring.sample(at(40.0), [sample(1, Mark::IN_SYNC)]);
+    ring.sample(at(41.0), [sample(1, Mark::IN_SYNC)]);
+    ring.sample(at(42.0), [sample(1, Mark::IN_SYNC)]);
     assert_ne!(ring.rows_rev(), rev, "clients fetch everything again");
     assert_eq!(marks(&ring, 1), [&[MarkKind::Down; 41][..], &[MarkKind::InSync]].concat());
 }
 
 #[test]
-fn a_client_gets_what_came_since_or_everything() {
+fn a_client_gets_a_delta_unless_the_rows_changed_or_it_is_too_old() {
     let mut ring = ring();
     for second in 0..10 {
-        ring.look(at(f64::from(second)), [seen(0, Mark::IN_SYNC), seen(1, Mark::DOWN)]);
-        ring.wrote(at(f64::from(second)));
+        ring.sample(at(f64::from(second)), [sample(0, Mark::IN_SYNC), sample(1, Mark::DOWN)]);
+        ring.count_write(at(f64::from(second)));
     }
     let rev = ring.rows_rev();
     let since = ring.since(START + 6, rev).unwrap().seconds;
@@ -101,44 +101,44 @@ fn a_client_gets_what_came_since_or_everything() {
     assert_eq!(ring.since(START + 8, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(u64::MAX, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(START - 1_000, rev), None, "the ring has moved on");
-    ring.look(at(10.0), [seen(2, Mark::IN_SYNC)]);
+    ring.sample(at(10.0), [sample(2, Mark::IN_SYNC)]);
     assert_eq!(ring.since(START + 6, rev), None, "a member came");
 }
 
 #[test]
-fn the_most_urgent_members_have_a_row() {
+fn faulty_and_connected_members_get_rows_first() {
     let mut ring = ring();
     let rows = HISTORY_ROWS_MAX as u64;
     let all = |mark: fn(u64) -> Mark| {
-        (0..2 * rows).map(move |n| Seen { connected: n % 2 == 0, ..seen(n, mark(n)) })
+        (0..2 * rows).map(move |n| Sample { connected: n % 2 == 0, ..sample(n, mark(n)) })
     };
-    ring.look(at(0.0), all(|_| Mark::IN_SYNC));
+    ring.sample(at(0.0), all(|_| Mark::IN_SYNC));
     assert!(ring.members().all(|id| id.as_bytes()[7] % 2 == 0), "connected members come first");
     let is_bad = |n: u64| (n % 2 == 1 && n < 101) || n == 3;
-    ring.look(at(1.0), all(|n| if n % 2 == 1 && n < 101 { Mark::DOWN } else { Mark::IN_SYNC }));
+    ring.sample(at(1.0), all(|n| if n % 2 == 1 && n < 101 { Mark::DOWN } else { Mark::IN_SYNC }));
     let has_row = |ring: &Ring, n| ring.members().any(|member| member == id(n));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // They keep it when they have recovered, because the outage is still on the page.
-    (2..500).for_each(|second| ring.look(at(f64::from(second)), all(|_| Mark::IN_SYNC)));
+    (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| Mark::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // And what happens to a member without a row is in the row of all others.
-    let without = (0..2 * rows).find(|n| !has_row(&ring, *n)).unwrap();
-    ring.mark(at(500.0), id(without), Mark::DOWN);
-    ring.look(at(501.0), all(|_| Mark::IN_SYNC));
+    let rowless = (0..2 * rows).find(|n| !has_row(&ring, *n)).unwrap();
+    ring.mark(at(500.0), id(rowless), Mark::DOWN);
+    ring.sample(at(501.0), all(|_| Mark::IN_SYNC));
     assert_eq!(ring.seconds().others.0.last(), Some(&Mark::DOWN.byte()));
 }
 
 /// Members come and go for a day, and the memory stays within 600 KiB.
 #[test]
-fn memory_is_bounded_with_4_096_members_that_come_and_go() {
+fn memory_is_bounded_under_churn_of_4_096_members() {
     let mut ring = ring();
     for round in 0..400_u64 {
         let marks = [Mark::IN_SYNC, Mark::DOWN, Mark::behind(9), Mark::INDIRECT];
-        let members = (0..4_096).map(|n| Seen {
+        let members = (0..4_096).map(|n| Sample {
             connected: n % 32 == round % 32,
-            ..seen(1 + n + round * 100, marks[((n + round) % 4) as usize])
+            ..sample(1 + n + round * 100, marks[((n + round) % 4) as usize])
         });
-        ring.look(at(round as f64 * 211.0), members);
+        ring.sample(at(round as f64 * 211.0), members);
         let bytes = size_of::<Ring>() + ring.rows.capacity() * size_of::<Row>();
         assert!(ring.rows.len() <= HISTORY_ROWS_MAX && bytes <= 600 * 1_024, "{bytes} bytes");
     }
@@ -146,32 +146,32 @@ fn memory_is_bounded_with_4_096_members_that_come_and_go() {
 }
 
 #[test]
-fn a_member_that_was_forgotten_leaves_after_a_day() {
+fn the_row_of_a_removed_member_is_dropped_after_a_day() {
     let mut ring = ring();
-    ring.look(at(0.0), [seen(0, Mark::IN_SYNC), seen(1, Mark::DOWN)]);
+    ring.sample(at(0.0), [sample(0, Mark::IN_SYNC), sample(1, Mark::DOWN)]);
     let day = 86_400.0;
-    ring.look(at(day - 120.0), [seen(0, Mark::IN_SYNC)]);
+    ring.sample(at(day - 120.0), [sample(0, Mark::IN_SYNC)]);
     assert_eq!(ring.members().count(), 2);
-    ring.look(at(day + 60.0), [seen(0, Mark::IN_SYNC)]);
+    ring.sample(at(day + 60.0), [sample(0, Mark::IN_SYNC)]);
     assert_eq!(ring.members().collect::<Vec<_>>(), [id(0)]);
 }
 
 #[test]
-fn minutes_survive_in_a_file_and_damage_costs_only_itself() {
+fn minutes_are_restored_from_the_file_except_damaged_ones() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
     let mut ring = ring();
     for second in 0..600 {
         let mark = if (200..230).contains(&second) { Mark::DOWN } else { Mark::IN_SYNC };
-        ring.look(at(f64::from(second)), [seen(0, Mark::IN_SYNC), seen(1, mark)]);
+        ring.sample(at(f64::from(second)), [sample(0, Mark::IN_SYNC), sample(1, mark)]);
         if second == 300 {
-            Page::whole(&ring, id(0)).write(&path).unwrap();
+            Update::full(&ring, id(0)).write(&path).unwrap();
         }
         if second > 300 && second % 60 == 0 {
-            Page::minute(&ring, ring.minute() - 1).write(&path).unwrap();
+            Update::minute(&ring, ring.minute() - 1).write(&path).unwrap();
         }
     }
-    (0..2).for_each(|ago| Page::minute(&ring, ring.minute() - ago).write(&path).unwrap());
+    (0..2).for_each(|ago| Update::minute(&ring, ring.minute() - ago).write(&path).unwrap());
     assert_eq!(std::fs::metadata(&path).unwrap().len(), FILE_BYTES as u64);
     let restored = |path| {
         let recorded = file::read(path, id(0)).unwrap();
@@ -180,7 +180,7 @@ fn minutes_survive_in_a_file_and_damage_costs_only_itself() {
         (restored, recorded.damaged)
     };
     let (again, damaged) = restored(&path);
-    ring.look(at(620.0), []);
+    ring.sample(at(620.0), []);
     assert!(again.minutes() == ring.minutes() && damaged == 0, "each minute is the same as before");
     // A day later nothing of it counts.
     let recorded = file::read(&path, id(0)).unwrap();
@@ -216,7 +216,7 @@ proptest! {
             if is_event {
                 ring.mark(now, id(member), mark);
             } else {
-                ring.look(now, [seen(member, mark), seen((member + 1) % 6, Mark::IN_SYNC)]);
+                ring.sample(now, [sample(member, mark), sample((member + 1) % 6, Mark::IN_SYNC)]);
             }
         }
         let (seconds, minutes) = (ring.seconds(), ring.minutes());
@@ -233,7 +233,7 @@ proptest! {
 
     /// A client that follows second by second has the same as one that fetches everything.
     #[test]
-    fn columns_add_up_to_the_rows(
+    fn deltas_add_up_to_the_full_history(
         steps in prop::collection::vec((1_u64..3_000, 0_u64..4, any::<u8>()), 1..200),
     ) {
         let mut ring = ring();
@@ -241,7 +241,7 @@ proptest! {
         let (mut rev, mut rows, mut next) = (0, Vec::new(), 0);
         for (ms, member, byte) in steps {
             now = now.plus_ms(ms);
-            ring.look(now, [seen(member, Mark::from_byte(byte))]);
+            ring.sample(now, [sample(member, Mark::from_byte(byte))]);
             match ring.since(next - u64::from(next > 0), rev) {
                 Some(since) => {
                     prop_assert_eq!(since.seconds.from_unix_s, next);
@@ -266,7 +266,7 @@ proptest! {
 
     /// Any file is read or refused.
     #[test]
-    fn any_file_is_read_or_refused(at in 0..FILE_BYTES, byte in any::<u8>()) {
+    fn a_corrupt_file_never_causes_a_panic(at in 0..FILE_BYTES, byte in any::<u8>()) {
         let mut bytes = WRITTEN.clone();
         bytes[at] = byte;
         if let Ok(recorded) = file::parse(&*bytes, id(0)) {
@@ -278,6 +278,6 @@ proptest! {
 static WRITTEN: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
-    Page::whole(&ring(), id(0)).write(&path).unwrap();
+    Update::full(&ring(), id(0)).write(&path).unwrap();
     std::fs::read(path).unwrap()
 });

@@ -77,7 +77,7 @@ impl Watched {
         Watched { replica, feed: ChangeFeed::default(), mirror: Leaves::new() }
     }
 
-    fn told(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
+    fn assert_mirrors(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
         let (mut seen, names) = (Vec::new(), Names::default());
         for change in &changes {
             let from = self.replica.me().node;
@@ -103,7 +103,7 @@ impl Watched {
 
 /// What the property below once found: both changes are told when the set has the new element already.
 #[test]
-fn a_set_that_one_commit_deletes_and_begins_anew_has_its_new_elements_alone() {
+fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     let key: Key = "k".parse().unwrap();
     let add =
         |element: &str| Op::Add { key: key.clone(), element: CellValue::new(element.as_bytes()).unwrap() };
@@ -111,7 +111,7 @@ fn a_set_that_one_commit_deletes_and_begins_anew_has_its_new_elements_alone() {
     ours.replica.stage_local(&[add("old")], NOW).unwrap();
     let old = (*ours.replica.staged()[0]).clone();
     let changes = ours.replica.commit();
-    ours.told(changes).unwrap();
+    ours.assert_mirrors(changes).unwrap();
     theirs.replica.stage_remote(old, NOW);
     theirs.replica.commit();
     theirs.replica.stage_local(&[Op::Delete { key: key.clone(), kind: None }], NOW).unwrap();
@@ -120,12 +120,12 @@ fn a_set_that_one_commit_deletes_and_begins_anew_has_its_new_elements_alone() {
     ours.replica.stage_local(&[add("new")], NOW).unwrap();
     let changes = ours.replica.commit();
     assert_eq!(changes.len(), 2);
-    ours.told(changes).unwrap();
+    ours.assert_mirrors(changes).unwrap();
 }
 
 /// The increment's change doesn't mention the hidden register that it removes.
 #[test]
-fn a_hidden_value_that_one_commit_brings_and_removes_is_not_kept() {
+fn a_hidden_value_added_and_removed_in_one_commit_is_not_mirrored() {
     let key: Key = "k".parse().unwrap();
     let [mut ours, mut absent, mut other] = [1, 2, 3].map(Watched::new);
     let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };
@@ -136,7 +136,7 @@ fn a_hidden_value_that_one_commit_brings_and_removes_is_not_kept() {
     }
     ours.replica.stage_local(&[Op::Increment { key, by: 0 }], NOW).unwrap();
     let changes = ours.replica.commit();
-    ours.told(changes).unwrap();
+    ours.assert_mirrors(changes).unwrap();
 }
 
 const NOW: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
@@ -146,7 +146,7 @@ enum Step {
     /// Writes at one replica.
     Write(usize, Op),
     /// Brings one of the entries so far to a replica, in any order.
-    Bring(usize, prop::sample::Index),
+    Deliver(usize, prop::sample::Index),
     /// Makes visible what has been staged at a replica.
     Commit(usize),
     /// Brings the whole cells of one replica to another.
@@ -188,7 +188,7 @@ fn step() -> impl Strategy<Value = Step> {
     let at = 0_usize..3;
     prop_oneof![
         6 => (at.clone(), op()).prop_map(|(at, op)| Step::Write(at, op)),
-        6 => (at.clone(), any::<prop::sample::Index>()).prop_map(|(at, which)| Step::Bring(at, which)),
+        6 => (at.clone(), any::<prop::sample::Index>()).prop_map(|(at, which)| Step::Deliver(at, which)),
         5 => at.clone().prop_map(Step::Commit),
         2 => (at.clone(), at.clone(), any::<bool>()).prop_map(|(at, of, is)| Step::Present(at, of, is)),
         1 => (at.clone(), 0_u64..12).prop_map(|(at, seconds)| Step::Clock(at, seconds)),
@@ -198,7 +198,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn a_page_that_follows_the_changes_shows_what_a_read_does(steps in prop::collection::vec(step(), 1..60)) {
+    fn a_mirror_built_from_changes_equals_the_replica(steps in prop::collection::vec(step(), 1..60)) {
         let mut daemons = [1, 2, 3].map(Watched::new);
         let mut entries: Vec<Entry> = Vec::new();
         for step in steps {
@@ -211,18 +211,18 @@ proptest! {
                         entries.extend(replica.staged()[staged..].iter().map(|entry| (**entry).clone()));
                     }
                 }
-                Step::Bring(to, which) => {
+                Step::Deliver(to, which) => {
                     if !entries.is_empty() {
                         let _: Staged = daemons[to].replica.stage_remote(which.get(&entries).clone(), NOW);
                     }
                 }
                 Step::Commit(at) => {
                     let changes = daemons[at].replica.commit();
-                    daemons[at].told(changes)?;
+                    daemons[at].assert_mirrors(changes)?;
                 }
                 Step::Join(from, to) if from != to => {
                     let changes = daemons[to].replica.commit();
-                    daemons[to].told(changes)?;
+                    daemons[to].assert_mirrors(changes)?;
                     let (promise, slice) = {
                         let replica = &daemons[from].replica;
                         (replica.promised(), replica.slice_after(None, SLICE_CELLS_MAX * 1_024))
@@ -231,18 +231,18 @@ proptest! {
                     let mut changes = replica.promise(promise);
                     changes.extend(replica.join(&slice));
                     replica.cover();
-                    daemons[to].told(changes)?;
+                    daemons[to].assert_mirrors(changes)?;
                 }
                 Step::Join(..) => {}
                 Step::Present(at, of, is_present) => {
                     let writer = daemons[of].replica.me();
                     daemons[at].replica.set_present(writer.node, is_present.then_some(writer.generation));
-                    daemons[at].told(Vec::new())?;
+                    daemons[at].assert_mirrors(Vec::new())?;
                 }
                 Step::Clock(at, seconds) => {
                     daemons[at].replica.pass_time(NOW.plus_ms(1_000 * seconds));
                     daemons[at].replica.pass_uptime(chinwag_base::Uptime::ZERO.plus_ms(500 * seconds));
-                    daemons[at].told(Vec::new())?;
+                    daemons[at].assert_mirrors(Vec::new())?;
                 }
             }
         }
