@@ -15,15 +15,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-/// Bytes of the file from which it is written anew, with the events that are kept in memory.
+/// The size at which the file is rewritten from the events in memory.
 const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 
-/// The latest events. Debug events have room of their own, so that they don't displace the others.
+/// The latest events. Debug events have a separate budget, so that they don't displace the others.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     persistent: Queue,
     debug: Queue,
-    /// The number of the next event.
+    /// The serial number of the next event.
     next: u64,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Entry {
 }
 
 impl Backlog {
-    /// Keeps an event, encoded as `encoded`, unless it is at `trace`.
+    /// Stores an event, unless its level is `trace`.
     pub(super) fn push(&mut self, event: &NodeEvent, encoded: EncodedEvent) {
         let (queue, bytes_max) = match event.level {
             Level::Trace => return,
@@ -73,25 +73,25 @@ impl Backlog {
         found.into_iter().map(|entry| entry.encoded.clone()).collect()
     }
 
-    /// The events for the file, from the number `first` on.
+    /// The events that belong in the file, from the serial number `first` on.
     pub(super) fn persistent_from(&self, first: u64) -> Vec<Entry> {
         let events = &self.persistent.events;
         events.range(events.partition_point(|entry| entry.serial < first)..).cloned().collect()
     }
 }
 
-/// The file of a backlog.
+/// The backlog's file.
 #[derive(Debug)]
 pub(super) struct BacklogFile {
     path: PathBuf,
-    /// The number of the first event that it lacks.
+    /// The serial number of the first unsaved event.
     next: u64,
-    /// Its size; `None` if its end may be torn, so that it must be written anew.
+    /// The file's size; `None` if its last line may be torn, so that it must be rewritten.
     bytes: Option<usize>,
 }
 
 impl BacklogFile {
-    /// The file at `path`, and the events in it.
+    /// Opens the file at `path`, and loads its events.
     pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
         let text = read_bytes(&path).unwrap_or_default();
         let mut backlog = Backlog::default();
@@ -100,7 +100,8 @@ impl BacklogFile {
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }
 
-    /// Appends the new events, which `events_from` returns by their first number. After a failure the next call writes all.
+    /// Appends the unsaved events, which `events_from` returns from a serial number on. After a failure the next call
+    /// rewrites the file.
     pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Entry>) {
         let new = events_from(self.next);
         if new.is_empty() {
@@ -140,7 +141,7 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Skips damaged lines.
+/// Parses one event per line, and skips damaged lines.
 fn parse(text: &[u8]) -> impl Iterator<Item = NodeEvent> {
     text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok())
 }

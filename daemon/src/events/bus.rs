@@ -1,10 +1,10 @@
-//! Changes and events as they happen, encoded once and kept once for all clients that read them.
+//! Fan-out of changes and events to clients. Each is encoded once and stored once.
 //!
-//! A [`Ring`] keeps the latest, bounded in number and in bytes. Each [`Subscription`] has a place in it and its own pace, so a client
-//! that does not read costs nothing but that place. When the ring has moved past it, the reader learns how much it missed.
+//! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into it, so a client
+//! that doesn't read costs no memory. If the ring overtakes a subscription, that returns the number of missed items.
 //!
-//! Each change has a *position*: the life of this daemon and a count. A watcher that comes back with a position reads on
-//! after it, if that part of the ring is still kept; else it starts over.
+//! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects with a position
+//! resumes after it if the ring still has that part, and otherwise starts over.
 
 use chinwag_api::event::{CHANGE, EVENT, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
@@ -15,14 +15,14 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
-/// A server-sent event of this name: its data, and its id if it has one.
+/// Encodes a server-sent event with this name, data and id.
 pub(crate) fn encode<T: Schema>(name: &str, data: &T, id: Option<&Position>) -> String {
     let id = id.map_or_else(String::new, |id| format!("id: {}\n", id.0));
     // JSON has no line breaks, so the data is one line.
     format!("event: {name}\ndata: {}\n{id}\n", to_json(data))
 }
 
-/// A change or an event, encoded.
+/// A change or an event, encoded as a server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EncodedEvent {
     subject: Arc<str>,
@@ -34,7 +34,7 @@ impl EncodedEvent {
         EncodedEvent { subject: subject.into(), frame: frame.into() }
     }
 
-    /// Of a change its key, of an event its name.
+    /// The key of a change, or the name of an event.
     pub fn subject(&self) -> &str {
         &self.subject
     }
@@ -45,12 +45,12 @@ impl EncodedEvent {
         text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap_or_default()
     }
 
-    /// The whole server-sent event. It shares the ring's memory.
+    /// The complete server-sent event. It shares the ring's memory.
     pub(crate) fn frame(&self) -> axum::body::Bytes {
         self.frame.clone()
     }
 
-    /// The same for a change, without its position.
+    /// The server-sent event of a change, without its position.
     pub(crate) fn frame_without_position(&self) -> axum::body::Bytes {
         match from_json::<Change>(self.json().as_bytes()) {
             Ok(change) => encode(CHANGE, &Change { position: None, ..change }, None).into(),
@@ -67,11 +67,10 @@ impl EncodedEvent {
     }
 }
 
-/// An item of a ring.
 #[derive(Debug, Clone)]
 enum Item {
     Encoded(EncodedEvent),
-    /// A change that had no watcher. A watcher that resumes encodes it.
+    /// A change that had no subscriber. It is encoded only if a client resumes.
     Unencoded(Arc<Change>),
 }
 
@@ -83,7 +82,7 @@ impl Item {
         }
     }
 
-    /// Its approximate memory.
+    /// The approximate memory use.
     fn bytes(&self) -> usize {
         match self {
             Item::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
@@ -96,7 +95,7 @@ impl Item {
     }
 }
 
-/// The latest changes, or events. Clones share them.
+/// A bounded buffer of the latest changes or events. Clones share it.
 #[derive(Debug, Clone)]
 struct Ring {
     buffer: Arc<Mutex<Buffer>>,
@@ -105,7 +104,7 @@ struct Ring {
 
 #[derive(Debug)]
 struct Buffer {
-    /// How many there have been: the place after the latest.
+    /// The number of items ever pushed, which is the offset of the next one.
     count: u64,
     items: VecDeque<Item>,
     bytes: usize,
@@ -113,7 +112,7 @@ struct Buffer {
     bytes_max: usize,
 }
 
-/// A place in a ring, and all that comes after it.
+/// A stream of changes or events. A slow subscriber misses items, and never delays the daemon.
 #[derive(Debug)]
 pub struct Subscription {
     buffer: Arc<Mutex<Buffer>>,
@@ -121,7 +120,7 @@ pub struct Subscription {
     next: u64,
 }
 
-/// So many were dropped before the reader came to them. It reads on with the oldest that is kept.
+/// The number of items that were dropped before the subscriber read them. It continues with the oldest remaining one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Missed(pub u64);
 
@@ -131,7 +130,7 @@ impl Ring {
         Ring { buffer: Arc::new(Mutex::new(buffer)), wakeup: watch::Sender::new(()) }
     }
 
-    /// Adds what `publish_set` makes of its place.
+    /// Appends the item that `item_at` builds from the new count.
     fn push(&self, item_at: impl FnOnce(u64) -> Item) {
         let mut buffer = lock(&self.buffer);
         buffer.count += 1;
@@ -151,7 +150,7 @@ impl Ring {
     }
 
     fn subscribe(&self) -> Subscription {
-        // Listening first, so that a ring that is kept for its readers alone misses nothing from here on.
+        // Subscribe before reading the count: a ring without subscribers drops its items.
         let mut subscription = self.subscribe_at(0);
         subscription.next = lock(&self.buffer).count;
         subscription
@@ -169,14 +168,14 @@ impl Ring {
 }
 
 impl Buffer {
-    /// The place of the oldest that is kept.
+    /// The offset of the oldest item.
     fn oldest(&self) -> u64 {
         self.count - self.items.len() as u64
     }
 }
 
 impl Subscription {
-    /// The next one, as soon as there is one. `None` when the daemon has ended. Cancelling it loses nothing.
+    /// Waits for the next item; `None` after the daemon has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         loop {
             self.wakeup.mark_unchanged();
@@ -189,7 +188,7 @@ impl Subscription {
         }
     }
 
-    /// The next one, if there is one already.
+    /// Returns the next item without waiting.
     pub fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         let buffer = lock(&self.buffer);
         let oldest = buffer.oldest();
@@ -204,26 +203,26 @@ impl Subscription {
         Some(Ok(item.into_encoded()))
     }
 
-    /// How many there were before the next one.
+    /// The offset of the next item.
     pub(crate) fn offset(&self) -> u64 {
         self.next
     }
 }
 
-/// All that is told to clients as it happens. Cloning is cheap.
+/// The rings of changes and events. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct EventBus {
     run_id: u64,
     changes: Ring,
-    /// For each level the events from that level up, so that debug events don't make a reader of others fall behind.
+    /// One ring for each minimum level, so that debug events don't make a subscriber of warnings miss any.
     events: [Ring; Level::ALL.len()],
 }
 
-/// Where a watcher that comes back reads on, or why it must start over.
+/// The subscription of a resumed watch, or the reason why it must start over.
 pub(crate) type Resumption = Result<Subscription, String>;
 
 impl EventBus {
-    /// `run_id` is drawn anew at each start.
+    /// `run_id` must differ at each start.
     pub(crate) fn new(run_id: u64) -> Self {
         EventBus {
             run_id,
@@ -232,7 +231,7 @@ impl EventBus {
         }
     }
 
-    /// Publishes an event of this level to its present readers. Only [`EventSink`](crate::events::EventSink) calls it.
+    /// Publishes an event to the current subscribers of its level. Only [`EventSink`](super::EventSink) calls it.
     pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
         for ring in &self.events[..=level as usize] {
             if ring.has_subscribers() {
@@ -243,7 +242,7 @@ impl EventBus {
         }
     }
 
-    /// Publishes changes.
+    /// Assigns each change its position, and publishes it.
     pub(crate) fn publish_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
@@ -257,25 +256,25 @@ impl EventBus {
         }
     }
 
-    /// Whether an event of this level has a reader.
+    /// Whether an event of this level has a subscriber.
     pub(crate) fn has_event_subscribers(&self, level: Level) -> bool {
         self.events[..=level as usize].iter().any(Ring::has_subscribers)
     }
 
-    /// Events of this level and above, from here on.
+    /// Subscribes to future events from `level` up.
     pub(crate) fn events(&self, level: Level) -> Subscription {
         self.events[level as usize].subscribe()
     }
 
-    /// Changes from here on.
+    /// Subscribes to future changes.
     pub(crate) fn changes(&self) -> Subscription {
         self.changes.subscribe()
     }
 
-    /// Changes after `position`.
+    /// Subscribes to the changes after `position`.
     ///
     /// # Errors
-    /// If it is no position.
+    /// `bad_request` if the position is malformed.
     pub(crate) fn changes_after(&self, position: &Position) -> Result<Resumption, Failure> {
         let bad = || Failure::new(Kind::BadRequest, "that is no position in a watch");
         let (run_id, count) = position.0.split_once('.').ok_or_else(bad)?;
@@ -297,7 +296,7 @@ impl EventBus {
         })
     }
 
-    /// The position after so many changes.
+    /// The position after `count` changes.
     pub(crate) fn position(&self, count: u64) -> Position {
         Position(format!("{:016x}.{count}", self.run_id))
     }
@@ -332,7 +331,7 @@ mod tests {
         bus.publish(Level::Info, &EncodedEvent::from_event(&event()));
     }
 
-    /// What a reader finds now: values, and how many it has missed.
+    /// Drains a subscription: the values, and the numbers of missed changes.
     fn read(subscription: &mut Subscription) -> Vec<String> {
         let item = std::iter::from_fn(|| subscription.try_next());
         let text = |item: Result<EncodedEvent, Missed>| match item {
@@ -385,7 +384,6 @@ mod tests {
         assert_eq!(read(&mut slow)[..2], ["missed 1", "1"]);
     }
 
-    /// However many watchers there are, and wherever they stand, what is kept for them stays within its bound.
     #[test]
     fn stalled_subscribers_share_one_bounded_ring() {
         let bus = EventBus::new(7);

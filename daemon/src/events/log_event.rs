@@ -1,4 +1,4 @@
-//! An event of the log, while its fields are added.
+//! The builder of a named event.
 
 use crate::events::names::Names;
 use chinwag_api::NodeEvent;
@@ -6,7 +6,7 @@ use chinwag_api::event::Level;
 use chinwag_base::{NodeId, WallTime};
 use serde_json::{Map, Value};
 
-/// Members that one field names. A further field has the number of the others.
+/// Members that one field lists. The field `others` has the number of the rest.
 const NAMED_MAX: usize = 8;
 
 /// One event of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
@@ -15,7 +15,7 @@ pub(crate) struct LogEvent {
     level: Level,
     name: &'static str,
     fields: Map<String, Value>,
-    /// Further events of this name that it stands for.
+    /// Further occurrences that this event represents.
     suppressed: u64,
 }
 
@@ -24,7 +24,7 @@ impl LogEvent {
         LogEvent { level, name, fields: Map::new(), suppressed: 0 }
     }
 
-    /// An event of a member, with its name and id.
+    /// An event about a member, with its name and id.
     pub(crate) fn about(level: Level, name: &'static str, id: &NodeId, names: &Names) -> Self {
         LogEvent::new(level, name).with("name", names.label(id)).with("id", id.to_string())
     }
@@ -37,7 +37,7 @@ impl LogEvent {
         self.name
     }
 
-    /// The number of events that it stands for, including itself.
+    /// The number of occurrences that it represents, including itself.
     pub(crate) fn occurrences(&self) -> u64 {
         1 + self.suppressed
     }
@@ -51,7 +51,7 @@ impl LogEvent {
         self
     }
 
-    /// With a field directly after the field `earlier`.
+    /// Inserts a field directly after the field `earlier`.
     pub(crate) fn with_after(mut self, earlier: &str, name: &str, value: impl Into<Value>) -> Self {
         let at = self.fields.keys().position(|field| field == earlier).map_or(self.fields.len(), |at| at + 1);
         self.fields.shift_insert(at, name.to_owned(), value.into());
@@ -62,7 +62,7 @@ impl LogEvent {
         value.into_iter().fold(self, |event, value| event.with(name, value))
     }
 
-    /// With a sorted list of members, unless it is empty.
+    /// Adds a sorted list of members' names, unless it is empty.
     pub(crate) fn with_names<'a>(
         self,
         name: &str,
@@ -77,7 +77,7 @@ impl LogEvent {
         self.with_some(name, Some(labels).filter(|labels| !labels.is_empty())).with_some("others", others)
     }
 
-    /// It stands for so many more events of its name, which aren't logged.
+    /// Adds occurrences of the same event that aren't logged.
     pub(crate) fn with_suppressed(self, events: u64) -> Self {
         LogEvent { suppressed: self.suppressed + events, ..self }
     }

@@ -1,30 +1,30 @@
-//! What people call a node, and how two nodes of one name are told apart.
+//! Display names of members and keys, and the lookup of a member by name or id.
 //!
-//! Two machines that are both called `raspberrypi` are shown as `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with the end of
-//! their ids, in every table, log and event. Commands take that label, and also any part that means one member only.
+//! Two members that are both named `raspberrypi` are labelled `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with the end of
+//! their ids, in every table, log and event. Commands accept that label, and any unambiguous part of a name or id.
 
 use crate::store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The fewest characters that mean an id by one of its ends.
+/// The shortest prefix or suffix that selects an id.
 const ID_PART_CHARS_MIN: usize = ID_SUFFIX_CHARS;
-/// What all ids begin with.
+/// The common prefix of all ids.
 const ID_PREFIX: &str = "12D3KooW";
-/// Members that an error names.
+/// Members that an error message lists.
 const NAMED_MAX: usize = 8;
 
-/// The names of the nodes that are known. A node keeps its name here after it is gone, because its writes stay.
+/// The names of all known nodes. A removed node keeps its name, because its writes remain.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     by_id: BTreeMap<NodeId, Name>,
-    /// Members by name.
+    /// Current members only.
     members_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
 }
 
 impl Names {
-    /// A member has said its name.
+    /// Records a member's name.
     pub(crate) fn insert(&mut self, id: NodeId, name: &Name) {
         if self.by_id.get(&id) != Some(name) {
             self.mark_removed(&id);
@@ -33,7 +33,7 @@ impl Names {
         self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
 
-    /// It is no member any more, so another one of its name needs no suffix.
+    /// Records that a node is no longer a member, so that its namesake needs no suffix.
     pub(crate) fn mark_removed(&mut self, id: &NodeId) {
         let Some(name) = self.by_id.get(id) else { return };
         if let Some(members_by_name) = self.members_by_name.get_mut(name) {
@@ -44,8 +44,7 @@ impl Names {
         }
     }
 
-    /// Its name, with the end of its id if another member has that name; a short form of its id if it has never said
-    /// its name here.
+    /// The node's name, with the end of its id if another member has the same name. A short id if the name is unknown.
     pub(crate) fn label(&self, id: &NodeId) -> String {
         let Some(name) = self.by_id.get(id) else { return id.short() };
         match self.members_by_name.get(name).map_or(0, BTreeSet::len) {
@@ -55,10 +54,11 @@ impl Names {
     }
 }
 
-/// Which of the members, given by id and label, `query` means. A whole label, name or id comes before a part of one.
+/// Finds the member that `query` selects among `members`, given by id and label. An exact label, name or id wins over a
+/// partial match.
 ///
 /// # Errors
-/// If it means none, or several; these are named.
+/// `no_such_member` if none matches; `bad_request` with the candidates if several do.
 pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, Failure> {
     let unknown = || {
         Failure::new(Kind::NoSuchMember, format!("no member has the name or id {}", query.escape_debug()))

@@ -12,28 +12,28 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// Warnings of one name that are logged within a second. The next one has the number of the others.
+/// Warnings of one name that are logged per second. The next logged one has the number of the rest in `suppressed`.
 const WARNINGS_PER_SECOND: u64 = 5;
 
-/// Where a daemon's events go. Clones share everything.
+/// Counts, rate-limits, logs, stores and publishes a daemon's events. Clones share all state.
 #[derive(Debug, Clone)]
 pub(crate) struct EventSink {
     bus: EventBus,
     inner: Arc<Mutex<Inner>>,
-    /// Has a lock of its own, because a disk may hang.
+    /// Locked separately, because a disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// How often each event has happened, logged or not.
+    /// Occurrences by name, including suppressed ones.
     counts: BTreeMap<&'static str, u64>,
-    /// Recent warnings by name: a peer must not be able to fill the log.
+    /// Rate limits by name, so that a peer can't fill the log.
     windows: BTreeMap<&'static str, RateWindow>,
     backlog: Backlog,
 }
 
-/// Warnings of one name within the present second.
+/// The warnings of one name in the current second.
 #[derive(Debug, Default)]
 struct RateWindow {
     since: WallTime,
@@ -42,7 +42,7 @@ struct RateWindow {
 }
 
 impl EventSink {
-    /// Continues the backlog in the file at `path`. A file that is missing or damaged loses only past events.
+    /// Loads the backlog from `path`. A missing or damaged file loses only past events.
     pub(crate) fn open(bus: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
         let inner = Arc::new(Mutex::new(Inner { backlog, ..Inner::default() }));
@@ -53,7 +53,7 @@ impl EventSink {
         &self.bus
     }
 
-    /// Publishes an event that happens now.
+    /// Counts and publishes an event with the current time.
     pub(crate) fn emit(&self, event: LogEvent) {
         self.emit_at(clock::wall(), event);
     }
@@ -68,12 +68,12 @@ impl EventSink {
         *lock(&self.inner).counts.entry(name).or_default() += 1;
     }
 
-    /// Publishes an event that has been counted.
+    /// Publishes an event without counting it.
     pub(crate) fn publish(&self, at: WallTime, event: LogEvent) {
         let mut inner = lock(&self.inner);
         let Some(event) = inner.limit(at, event) else { return };
         let event = event.into_event(at);
-        // Under the lock, so that a new reader finds each event either in the backlog or in its stream.
+        // Under the lock, so that a new subscriber gets each event once: from the backlog or from the bus.
         if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
             let encoded = EncodedEvent::from_event(&event);
             self.bus.publish(event.level, &encoded);
@@ -83,17 +83,17 @@ impl EventSink {
         trace(&event);
     }
 
-    /// Whether the log or a client reads this level at present. Events of every write or request are built only then.
+    /// Whether the log or a subscriber wants this level. Check it before building an event on a hot path.
     pub(crate) fn is_enabled(&self, level: Level) -> bool {
         is_logged(level) || self.bus.has_event_subscribers(level)
     }
 
-    /// How often each event has happened since the start.
+    /// Occurrences of each event since the start.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
         lock(&self.inner).counts.clone()
     }
 
-    /// The events from `level` up: the kept ones since a time, oldest first, and a reader of all later ones.
+    /// Returns the backlog from `level` up and from `since` on, oldest first, and a subscription to all later events.
     pub(crate) fn subscribe(
         &self,
         level: Level,
@@ -104,14 +104,14 @@ impl EventSink {
         (past, self.bus.events(level))
     }
 
-    /// Writes new events to the backlog's file. It blocks.
+    /// Appends new events to the backlog's file. Blocks.
     pub(crate) fn save(&self) {
         if let Some(file) = &self.file {
             lock(file).save(|first| lock(&self.inner).backlog.persistent_from(first));
         }
     }
 
-    /// Keeps the backlog's file up to date. Runs as long as the daemon.
+    /// Saves the backlog after each new event. Never returns.
     pub(crate) async fn persist(self) {
         let mut events = self.bus.events(Level::Info);
         loop {
@@ -150,8 +150,7 @@ impl Inner {
     }
 }
 
-/// Writes an event to `tracing`, under the target `chinwag`, with its fields as JSON. The log's own formatters take them apart
-/// again.
+/// Passes an event to `tracing` under the target `chinwag`, with its fields as one JSON object.
 fn trace(event: &NodeEvent) {
     // Levels of `tracing` are static, hence a macro.
     macro_rules! at {
@@ -192,7 +191,7 @@ impl EventSink {
         EventSink { bus: EventBus::new(1), inner: Arc::default(), file: None }
     }
 
-    /// The kept events from `level` up.
+    /// The backlog from `level` up.
     pub(crate) fn backlog(&self, level: Level) -> Vec<NodeEvent> {
         let (past, _) = self.subscribe(level, Some(WallTime::default()));
         past.iter().map(|encoded| serde_json::from_str(encoded.json()).unwrap()).collect()

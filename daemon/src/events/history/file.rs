@@ -1,7 +1,7 @@
-//! The minutes of the ring on disk: a file of fixed size, which survives a `kill -9` and is never synced.
+//! The ring's minutes on disk: a file of fixed size, which survives a `kill -9` and is never synced.
 //!
-//! The head names the members, and a column for each minute has their marks. Each has a checksum, so a damaged column costs
-//! its minute, and a damaged head the file. A new set of members needs a new head, and the file is then written anew.
+//! The header lists the members, and one column for each minute has their marks. Each has a checksum, so a damaged column
+//! loses one minute, and a damaged header the file. When the set of members changes, the file is rewritten.
 
 use super::ring::{MINUTES, Ring};
 use chinwag_base::NodeId;
@@ -21,27 +21,27 @@ const HEADER_BYTES: usize = FORMAT.len() + ID_BYTES + 2 + HISTORY_ROWS_MAX * ID_
 const COLUMN_BYTES: usize = 8 + HISTORY_ROWS_MAX + 2 + CHECKSUM_BYTES;
 pub(crate) const FILE_BYTES: usize = HEADER_BYTES + MINUTES * COLUMN_BYTES;
 
-/// What an earlier process has recorded.
+/// The content of the file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recorded {
     pub(crate) members: Vec<NodeId>,
-    /// Minutes since 1970, each with what [`Ring::column`] gives.
+    /// Minutes since 1970, each with its [`Ring::column`].
     pub(crate) minutes: Vec<(u64, Vec<u8>)>,
-    /// Columns that can't be used.
+    /// The number of columns with a wrong checksum.
     pub(crate) damaged: usize,
 }
 
-/// What has to be written.
+/// Bytes to write, copied from the ring so that its lock isn't held meanwhile.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Update {
-    /// The head, if the whole file is to be written.
+    /// The header, if the whole file is rewritten.
     header: Option<Vec<u8>>,
-    /// Minutes with their marks, in the order of their places.
+    /// Minutes with their marks, in file order.
     minutes: Vec<(u64, Vec<u8>)>,
 }
 
 impl Update {
-    /// The file with all that `ring` has.
+    /// Rewrites the file with the whole ring.
     pub(crate) fn full(ring: &Ring, me: NodeId) -> Self {
         let members: Vec<NodeId> = ring.members().collect();
         let mut header = Vec::with_capacity(HEADER_BYTES);
@@ -56,7 +56,7 @@ impl Update {
         Update { header: Some(with_checksum(header, HEADER_BYTES)), minutes }
     }
 
-    /// A minute, for a file whose head names the same members.
+    /// Overwrites one minute, in a file whose header has the same members.
     pub(crate) fn minute(ring: &Ring, minute: u64) -> Self {
         Update { header: None, minutes: vec![(minute, ring.column(minute))] }
     }
@@ -83,33 +83,33 @@ impl Update {
             file.into_inner()?;
             fs::rename(&new, path)
         };
-        // On a full disk, half a file would be in the way.
+        // On a full disk the store needs the space.
         write().inspect_err(|_| drop(fs::remove_file(&new)))
     }
 }
 
-/// The number of a minute's column.
+/// The index of a minute's column.
 fn index(minute: u64) -> usize {
     (minute % MINUTES as u64) as usize
 }
 
-/// The bytes filled up to `len`, with their checksum at the end.
+/// Pads `bytes` to `len`, of which the last four are the checksum.
 fn with_checksum(mut bytes: Vec<u8>, len: usize) -> Vec<u8> {
     bytes.resize(len - CHECKSUM_BYTES, 0);
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
 
-/// The bytes without their checksum, if that is right.
+/// Strips the checksum; `None` if it is wrong.
 fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
     let (body, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
     (crc32fast::hash(body).to_le_bytes() == *checksum).then_some(body)
 }
 
-/// Reads the file of the daemon `me`. A missing file has recorded nothing.
+/// Reads the file of the daemon `me`. A missing file counts as empty.
 ///
 /// # Errors
-/// Why the file can't be used.
+/// The reason why the file is unusable.
 pub(crate) fn read(path: &Path, me: NodeId) -> Result<Recorded, String> {
     let file = match File::open(path) {
         Ok(file) => file,

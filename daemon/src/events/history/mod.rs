@@ -1,8 +1,8 @@
-//! The history: the state of each member in the last quarter of an hour by second, and in the last day by minute.
+//! The history: each member's state by second for the last 15 minutes, and by minute for the last day.
 //!
-//! It is recorded whether or not a client reads it, so a page that is opened after an incident shows it. The node's events
-//! mark a fault that is over before the next look, and a look at all members once a second marks everything else. While the
-//! process stands still its columns stay empty.
+//! It is recorded whether or not a client reads it, so a page that is opened after an incident shows the incident. All
+//! members are sampled once a second, and the node's events mark faults that end between two samples. While the process is
+//! stalled, its columns stay empty.
 
 mod file;
 mod ring;
@@ -29,14 +29,14 @@ use tokio::time::sleep;
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// φ from which a member is shown as silent: one false alarm in a thousand.
 const SILENT_PHI: f64 = 3.0;
-/// φ at which a silence is unusual at all. Members with many observers are rarely pinged by each.
+/// φ from which a long silence counts. A member with many observers is rarely pinged by each.
 const UNUSUAL_PHI: f64 = 1.0;
-/// After a longer gap between two looks this process stood still, and doesn't know yet what its peers have received.
+/// A longer gap between two samples is a stall, after which the peers' clocks are out of date.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
-/// When a minute is written: after the look that may complete it.
+/// Delay between the end of a minute and its write, for the sample that completes it.
 const WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// The ring and its file. Clones share them, and an engine that makes room for another hands them on.
+/// The ring and its file. Clones share them, and they outlive an engine.
 #[derive(Clone)]
 pub(crate) struct History {
     inner: Arc<Inner>,
@@ -47,13 +47,12 @@ struct Inner {
     path: PathBuf,
     events: EventSink,
     ring: Mutex<Ring>,
-    /// `rows_rev` of the file's head.
+    /// The `rows_rev` of the file's header.
     written: Mutex<Option<u64>>,
 }
 
 impl History {
-    /// The history of the daemon `me`, with what an earlier process has written to `path`. A file that can't be used is
-    /// logged and replaced.
+    /// Loads the history of the daemon `me` from `path`. An unusable file is logged and replaced.
     pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, events: EventSink) -> Self {
         let unreadable = |why: String| {
             events.emit(
@@ -82,12 +81,12 @@ impl History {
         lock(&self.inner.ring)
     }
 
-    /// Writes everything.
+    /// Writes the whole file.
     pub(crate) fn save(&self) {
         self.write(None);
     }
 
-    /// Writes `minute` alone, if the file has the same members; else everything.
+    /// Writes only `minute` if the file has the same members, and otherwise the whole file.
     fn write(&self, minute: Option<u64>) {
         let mut written = lock(&self.inner.written);
         let (page, rows_rev) = {
@@ -98,7 +97,7 @@ impl History {
             };
             (page, ring.rows_rev())
         };
-        // A full disk has a message of its own, and the next minute tries again.
+        // Debug level: a full disk is a health problem already, and the next minute retries.
         *written = match page.write(&self.inner.path) {
             Ok(()) => Some(rows_rev),
             Err(error) => {
@@ -110,7 +109,7 @@ impl History {
         };
     }
 
-    /// Writes each minute when it is complete.
+    /// Writes each minute when it is complete. Never returns.
     pub(crate) async fn persist(self) {
         loop {
             let into_minute = Duration::from_millis(clock::wall().unix_ms() % 60_000);
@@ -126,10 +125,10 @@ impl History {
 /// Feeds the ring from a node.
 pub(crate) struct Recorder {
     history: History,
-    /// When this process began to run, or last ran again after it had stood still.
+    /// The start of this process, or the end of its last stall.
     started: Moment,
     sampled_at: Moment,
-    /// Our clock at the last look.
+    /// Our vector clock at the last sample.
     clock: Clock,
 }
 
@@ -138,7 +137,7 @@ impl Recorder {
         Recorder { history, started: now, sampled_at: now, clock: Clock::default() }
     }
 
-    /// Records what an event shows.
+    /// Records a suspicion, a failure or a write.
     pub(crate) fn on_event(&self, wall: WallTime, event: &Event) {
         let (id, mark) = match event {
             Event::Membership(Membership::Suspect { id, phi, .. }) => (id, Mark::suspect(*phi)),
@@ -151,12 +150,12 @@ impl Recorder {
         self.history.ring().mark(wall, *id, mark);
     }
 
-    /// Records the present state of all members; call it once a second.
+    /// Records the current state of all members. Call it once a second.
     pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, node: &Node) {
         let gossip = node.gossip();
         let clock = std::mem::replace(&mut self.clock, gossip.replica().clock().clone());
         let gap = now.since(std::mem::replace(&mut self.sampled_at, now));
-        // A write under way is missing somewhere for a moment. One of the last look is missing for a second.
+        // Compare with the previous sample's clock, so that a write in flight doesn't count as missing.
         let is_running = gap <= GAP_MAX;
         let clock = if is_running { clock } else { Clock::default() };
         if !is_running {
@@ -172,7 +171,7 @@ impl Recorder {
             id: member.id,
             mark: match member.state {
                 State::Alive if member.id == me => own,
-                // It hasn't had the time to answer.
+                // The member has had no time to answer.
                 State::Down if member.remembered && is_new => Mark::BLANK,
                 _ => mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
@@ -182,8 +181,8 @@ impl Recorder {
     }
 }
 
-/// The mark of another member, which lacks so many writes; `None` if that isn't known. While this process `is_new`, a
-/// silence may be its own.
+/// The mark of another member that lacks `missing` writes, if that is known. While this process `is_new`, no member counts
+/// as silent.
 fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> Mark {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);

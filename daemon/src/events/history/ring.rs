@@ -1,23 +1,23 @@
 //! The ring: a byte for each member in each of the last 900 seconds and 1,440 minutes. Time is an argument.
 //!
-//! A row has the same size whatever happens, and there are at most [`HISTORY_ROWS_MAX`] of them. Each mark goes into its
-//! second and its minute at once, and never lowers a value, so the mark of a minute is the maximum of its seconds.
+//! Rows have a fixed size, and there are at most [`HISTORY_ROWS_MAX`]. A mark is recorded in its second and its minute at
+//! once, and never lowers a value, so the mark of a minute is the maximum of its seconds.
 
 use chinwag_api::{Base64, HistoryColumns, HistoryRows, HistorySince};
 use chinwag_base::limits::HISTORY_ROWS_MAX;
 use chinwag_base::{Mark, NodeId, WallTime};
 use std::cmp::Reverse;
 
-/// Seconds that are kept, with the present one.
+/// Seconds in the ring, including the current one.
 pub(crate) const SECONDS: usize = 900;
-/// Minutes that are kept, with the present one.
+/// Minutes in the ring, including the current one.
 pub(crate) const MINUTES: usize = 1_440;
-/// A look is taken once a second, so a second may fall between two. After a longer gap the process stood still.
+/// Samples drift, so a second may fall between two. A longer gap is a stall of the process.
 const GAP_MS_MAX: u64 = 1_500;
-/// A wall clock that is set back by at most this waits until time has caught up.
+/// After a step back of the wall clock by at most this, the ring waits for the clock instead of clearing seconds.
 const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 
-/// A member, as one look sees it.
+/// A member's state at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sample {
     pub(crate) id: NodeId,
@@ -25,7 +25,7 @@ pub(crate) struct Sample {
     pub(crate) connected: bool,
 }
 
-/// One byte for each second and minute. A moment's place is its number modulo the length.
+/// One byte for each second and minute. The index is the Unix time modulo the length.
 #[derive(Clone)]
 struct Track {
     seconds: [u8; SECONDS],
@@ -41,12 +41,12 @@ struct Row {
     track: Track,
 }
 
-/// How much a member needs a row. The order decides which row is given away.
+/// A member's claim to a row. The row with the lowest is evicted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Idle,
     Connected,
-    /// It had a fault that the seconds still show.
+    /// The member had a fault within the last [`SECONDS`].
     Recovered,
     Faulty,
     /// This daemon keeps its row.
@@ -59,7 +59,7 @@ pub(crate) struct Ring {
     rows: Vec<Row>,
     others: Track,
     writes: Track,
-    /// The present second, in Unix time.
+    /// The current second, in Unix time.
     second: u64,
     sampled_at: Option<WallTime>,
     rows_rev: u64,
@@ -80,7 +80,7 @@ impl Track {
         self.minutes[m] = self.minutes[m].saturating_add(1);
     }
 
-    /// Blanks what was recorded a whole ring ago in the seconds after `from`, up to `to`.
+    /// Clears the seconds after `from` up to `to`, which still have the previous lap's marks.
     fn clear(&mut self, from: u64, to: u64) {
         let clear = |bytes: &mut [u8], from: u64, to: u64| {
             let len = bytes.len() as u64;
@@ -98,7 +98,7 @@ fn indices(second: u64) -> (usize, usize) {
 }
 
 impl Ring {
-    /// An empty ring of the daemon `me`. `rows_rev` must be another one at each start.
+    /// An empty ring of the daemon `me`. `rows_rev` must differ at each start.
     pub(crate) fn new(me: NodeId, rows_rev: u64, now: WallTime) -> Self {
         let mut ring = Ring {
             me,
@@ -113,7 +113,7 @@ impl Ring {
         ring
     }
 
-    /// Records the present state of all members.
+    /// Records the current state of all members.
     pub(crate) fn sample(&mut self, now: WallTime, samples: impl IntoIterator<Item = Sample>) {
         self.advance(now);
         let sampled_at =
@@ -131,7 +131,7 @@ impl Ring {
                 None => rowless.push(member),
             }
         }
-        // If one gets no row, those that need it less get none either.
+        // Once a member gets no row, those of lower priority get none either.
         rowless.sort_by_key(|member| Reverse(member.priority()));
         let mut is_full = false;
         for member in rowless {
@@ -149,7 +149,7 @@ impl Ring {
         }
     }
 
-    /// Records an event of a member: its state may have changed again before the next look.
+    /// Records an event of a member, whose state may change again before the next sample.
     pub(crate) fn mark(&mut self, now: WallTime, id: NodeId, mark: Mark) {
         self.advance(now);
         let second = self.second;
@@ -173,7 +173,7 @@ impl Ring {
                 self.drop_blank_rows();
             }
         } else if before - second > CLOCK_STEP_BACK_S_MAX {
-            // The clock was set back: what was recorded under the times to come is void.
+            // The clock was set back, so the marks that now lie in the future are invalid.
             self.clear(second, before);
             self.sampled_at = None;
             self.rows_rev += 1;
@@ -188,7 +188,7 @@ impl Ring {
         tracks.chain([&mut self.others, &mut self.writes]).for_each(|track| track.clear(from, to));
     }
 
-    /// A member that was forgotten leaves a row that becomes blank within a day.
+    /// The row of a removed member becomes blank within a day.
     fn drop_blank_rows(&mut self) {
         let before = self.rows.len();
         self.rows.retain(|row| row.id == self.me || row.track.minutes != Track::BLANK.minutes);
@@ -203,7 +203,7 @@ impl Ring {
         self.index_of(id).ok().map(|at| &mut self.rows[at])
     }
 
-    /// A row for a member: its own, else a new one.
+    /// Returns the member's row, and creates it if necessary.
     fn add(&mut self, id: NodeId) -> &mut Row {
         let at = self.index_of(&id).unwrap_or_else(|at| {
             self.rows_rev += 1;
@@ -213,7 +213,8 @@ impl Ring {
         &mut self.rows[at]
     }
 
-    /// A row for a member that has none: a free one, or that of the member which needs it least and was quiet for longest.
+    /// Creates a row. If the ring is full, evicts the row with the lowest priority below `priority`, and among those the
+    /// oldest fault.
     fn allocate_row(&mut self, id: NodeId, priority: Priority) -> Option<&mut Row> {
         if self.rows.len() >= HISTORY_ROWS_MAX {
             let priority_of =
@@ -247,7 +248,7 @@ impl Row {
 
     fn priority(&self, second: u64) -> Priority {
         match second.saturating_sub(u64::from(self.last_fault)) {
-            // The look of this second may still come.
+            // This second may not have been sampled yet.
             0 | 1 => Priority::Faulty,
             quiet if quiet < SECONDS as u64 => Priority::Recovered,
             _ if self.connected => Priority::Connected,
@@ -263,7 +264,7 @@ impl Ring {
         self.rows.iter().map(|row| row.id)
     }
 
-    /// Changes with the members that have a row.
+    /// A revision that changes with the set of rows.
     pub(crate) fn rows_rev(&self) -> u64 {
         self.rows_rev
     }
@@ -296,8 +297,8 @@ impl Ring {
         self.second.saturating_sub(SECONDS as u64 - 1)
     }
 
-    /// The complete seconds after `after`; `None` if the client needs everything, because the rows have changed or the ring
-    /// has moved on.
+    /// The complete seconds after `after`; `None` if the client needs the full history, because the rows have changed or
+    /// `after` is too old.
     pub(crate) fn since(&self, after: u64, rows_rev: u64) -> Option<HistorySince> {
         let first = after.saturating_add(1);
         if rows_rev != self.rows_rev || first < self.oldest_second() {
@@ -316,14 +317,14 @@ impl Ring {
     }
 }
 
-/// The bytes from `first` up to `end`, without it.
+/// The bytes of the times `first..end`.
 fn take(bytes: &[u8], first: u64, end: u64) -> Base64 {
     Base64((first..end).map(|at| bytes[(at % bytes.len() as u64) as usize]).collect())
 }
 
-/// What is written to disk.
+/// Persistence.
 impl Ring {
-    /// The present minute, in minutes since 1970.
+    /// The current minute, in minutes since 1970.
     pub(crate) fn minute(&self) -> u64 {
         self.second / 60
     }
@@ -335,7 +336,7 @@ impl Ring {
         tracks.map(|track| track.minutes[at]).collect()
     }
 
-    /// Adds what an earlier process has recorded: members, and minutes as [`Ring::column`] gives them.
+    /// Merges the members and the [`Ring::column`]s of an earlier process.
     pub(crate) fn restore(&mut self, members: &[NodeId], minutes: impl IntoIterator<Item = (u64, Vec<u8>)>) {
         for id in members {
             if self.rows.len() < HISTORY_ROWS_MAX {

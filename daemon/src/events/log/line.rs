@@ -18,7 +18,7 @@ use serde_json::Value;
 /// Characters to which the names of events are padded, so that the fields of the frequent ones line up.
 const NAME_WIDTH: usize = 15;
 
-/// How a line looks. The default is for files and pipes.
+/// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Style {
     /// Local time, with the date unless it is today's. Otherwise RFC 3339 in UTC.
@@ -27,7 +27,7 @@ pub struct Style {
     pub color: bool,
 }
 
-/// The line of an event, without a line break. No text of the event can control a terminal.
+/// Formats an event as one line, without a line break. Control characters are escaped.
 pub fn line(event: &NodeEvent, style: Style) -> String {
     let paint = |sgr: &str, text: &str| match style.color && !sgr.is_empty() {
         true => format!("\x1b[{sgr}m{text}\x1b[0m"),
@@ -60,7 +60,7 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
     line.trim_end().to_owned()
 }
 
-/// A value as it stands in a line: quoted where it would run into the next field.
+/// Formats a field's value, quoted if it would run into the next field.
 fn text(value: &Value) -> String {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let text = match value {
@@ -79,7 +79,7 @@ fn duration(ms: f64) -> String {
     human::duration_ms(ms).replace(".0 ", "").replace(' ', "")
 }
 
-/// In the time zone of `now`, or else in UTC.
+/// Formats a time in the zone of `now`, or in UTC without it.
 fn time(unix_ms: u64, now: Option<&Zoned>) -> String {
     let at = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::MAX);

@@ -1,7 +1,7 @@
 //! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
 //!
-//! It goes to standard error. For a daemon in the background that is a file, which is kept small: a full one is copied to
-//! `chinwagd.log.1` and emptied. It is not renamed, because then a panic's message would go to the old file.
+//! It is written to standard error. For a background daemon that is a file, which is rotated by copying it to
+//! `chinwagd.log.1` and truncating it. After a rename, a panic's message would end up in the old file.
 
 mod line;
 
@@ -37,7 +37,7 @@ const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Full log files that are kept, so that a log takes 32 MiB at most.
 const OLD_FILES_MAX: u32 = 3;
 
-/// The events from `info` up that daemons have kept in the data directory `data`, oldest first.
+/// Reads the events from `info` up that are stored in the data directory `data`, oldest first.
 ///
 /// # Errors
 /// If their file can't be read.
@@ -45,7 +45,7 @@ pub fn stored_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
     backlog::read(&DataDir::read_only(data).events_path())
 }
 
-/// Writes the lines that still wait when it is dropped.
+/// Flushes the log when it is dropped.
 #[must_use = "the last lines are written when it is dropped"]
 pub struct Guard {
     #[expect(dead_code, reason = "held for its Drop")]
@@ -54,10 +54,10 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Logs by another filter from now on.
+    /// Replaces the log's filter.
     ///
     /// # Errors
-    /// A filter that does not parse, or a log that is not ours; the old filter stays.
+    /// If the filter doesn't parse, or the embedding program has installed its own subscriber. The old filter stays.
     pub fn set_filter(&self, filter: &str) -> Result<(), Failure> {
         (self.set_filter)(parse(filter)?).map_err(|e| {
             Failure::new(Kind::Internal, "this program's log has a filter of its own").because(e.to_string())
@@ -79,11 +79,11 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
     parts.join(",").parse().map_err(|e: ParseError| refused(e.to_string()))
 }
 
-/// Sends the log to standard error, through a thread of its own. `file` is the path of the file that standard error is, if
-/// it is one. Later calls in a process change nothing.
+/// Sends the log to standard error, through a separate thread. `file` is the path of standard error, if that is a file.
+/// Later calls in the same process change nothing.
 ///
 /// # Errors
-/// A filter that does not parse.
+/// If the filter doesn't parse.
 pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard, Failure> {
     let filter = parse(&logging.filter)?;
     let (writer, guard) = NonBlockingBuilder::default()
@@ -102,8 +102,7 @@ pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard,
     Ok(Guard { writer: guard, set_filter: Box::new(move |filter| handle.reload(filter)) })
 }
 
-/// Standard error, and the file that it is, if it is one. Failures are ignored: when the reader of the log is gone, the
-/// daemon goes on.
+/// Standard error, with rotation if it is a file. Write errors are ignored, so that the daemon survives a closed pipe.
 struct Stderr(Option<LogFile>);
 
 impl Write for Stderr {
@@ -132,18 +131,18 @@ impl LogFile {
         LogFile { path, bytes }
     }
 
-    /// Empties the file if it would grow beyond `max`.
+    /// Rotates the file if `more` bytes would make it exceed `max`.
     fn reserve(&mut self, more: u64, max: u64) {
         self.bytes += more;
         if self.bytes > max {
-            // If that fails it is tried again after as many bytes, and not for each line.
+            // A failed rotation is retried after another `max` bytes, not for each line.
             let _ = rotate(&self.path);
             self.bytes = more;
         }
     }
 }
 
-/// Moves the content of the file to `PATH.1`, of that to `PATH.2`, and so on.
+/// Moves the file's content to `PATH.1`, the content of that to `PATH.2`, and so on.
 fn rotate(path: &Path) -> io::Result<()> {
     let old = |number: u32| {
         let mut old = path.as_os_str().to_owned();
@@ -160,7 +159,7 @@ fn rotate(path: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(0)
 }
 
-/// The form of the log's lines.
+/// The format of the log's lines.
 enum Formatter {
     Json,
     Text(Style),
@@ -206,7 +205,7 @@ where
     }
 }
 
-/// The fields of an event: ours come as one JSON object, those of libraries one by one.
+/// Collects the fields of a `tracing` event. Ours arrive as one JSON object, those of libraries one by one.
 #[derive(Default)]
 struct FieldVisitor {
     event: Option<String>,

@@ -1,4 +1,4 @@
-//! What the log says of a member beyond its state: that it is new, and for how long it was missing.
+//! Adds context to membership events: whether a member is new, and for how long it was missing.
 
 use super::describe::millis;
 use crate::events::LogEvent;
@@ -9,16 +9,16 @@ use chinwag_membership::{Event, Membership, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A member that a starting node has missed for less than this was online when the node stopped.
+/// A stored member that is offline for less than this at the start was online when the node stopped.
 const REMEMBERED_MIN: Duration = Duration::from_secs(1);
 
 /// The members that the log has seen, and those that are missing.
 #[derive(Debug, Default)]
 pub(super) struct Absences {
     known: BTreeSet<NodeId>,
-    /// Whether this node is the new one: the members that it finds have joined long ago.
+    /// Whether this node has just joined, so that the members it finds aren't new.
     is_newcomer: bool,
-    /// For each missing member a moment, and for how long it had been silent by then.
+    /// For each missing member: when that was noticed, and for how long it had been silent by then.
     since: BTreeMap<NodeId, (Moment, Duration)>,
     /// Missing members without a verdict, and when they were logged.
     unreachable: BTreeMap<NodeId, Moment>,
@@ -35,14 +35,14 @@ impl Absences {
         Absences { known, is_newcomer, since, unreachable: BTreeMap::new() }
     }
 
-    /// This node agrees with the online members, so it has their list of members.
+    /// Call it when this node has converged with the online members, and so has their member list.
     pub(super) fn on_members_known(&mut self, membership: &Membership) {
         if std::mem::take(&mut self.is_newcomer) {
             self.known.extend(membership.records().map(|record| record.id()));
         }
     }
 
-    /// Completes the row of an event.
+    /// Adds the context to the line of an event.
     pub(super) fn describe(
         &mut self,
         now: Moment,
@@ -80,7 +80,7 @@ impl Absences {
         }
     }
 
-    /// Returns for how long the member is missing.
+    /// Marks a member as missing, and returns for how long it has been silent.
     fn begin(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
         self.unreachable.remove(id);
@@ -96,8 +96,9 @@ impl Absences {
         line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
     }
 
-    /// A row for each member that has become silent for as long as a verdict takes. A node that is cut off has no verifiers and
-    /// suspects no member, so without these rows its log would not show a cut of half a minute.
+    /// Returns a line for each member whose silence has become long enough for a verdict. An isolated node has no peers
+    /// for indirect probes and suspects no member, so without these lines its log would not show a partition of half a
+    /// minute.
     pub(super) fn newly_unreachable(
         &mut self,
         now: Moment,
@@ -105,7 +106,8 @@ impl Absences {
         names: &Names,
     ) -> Vec<LogEvent> {
         let mut lines = Vec::new();
-        // Phi rises slowly for a member that has stalled before, but a cut that takes one member probably takes it too.
+        // Phi rises slowly for a member that has stalled before, but a partition that hides one member probably hides it
+        // too.
         let silence_max =
             self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
         for member in membership.liveness(now) {
@@ -124,7 +126,8 @@ impl Absences {
         lines
     }
 
-    /// A row for each of those members that has been heard since. Its state hasn't changed, so the core has no event.
+    /// Returns a line for each unreachable member that has answered since. Its state hasn't changed, so the core has no
+    /// event.
     pub(super) fn reachable_again(
         &mut self,
         now: Moment,

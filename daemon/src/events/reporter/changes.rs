@@ -15,7 +15,7 @@ pub(super) struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// What a client sees of an applied entry or cell.
+    /// The client's changes for an applied entry or a transferred cell.
     pub(super) fn applied(
         &mut self,
         at: WallTime,
@@ -30,7 +30,8 @@ impl ChangeFeed {
         visible.iter().flat_map(|change| changes(at, change, path, age_ms, replica, names)).collect()
     }
 
-    /// What a client sees when values are hidden or shown again. That is this member's decision, so it is the origin.
+    /// The client's changes when a lease hides values or shows them again. This member decides that, so it is their
+    /// origin.
     pub(super) fn toggled(
         &mut self,
         at: WallTime,
@@ -45,8 +46,8 @@ impl ChangeFeed {
     }
 }
 
-/// What a client sees of a change. All that a commit makes visible becomes visible at once, so where concurrent writes met,
-/// the value is the one that `replica` shows now.
+/// Converts one change of the replica. A commit becomes visible atomically, so after concurrent writes the value is the
+/// one that `replica` has now.
 fn changes(
     at: WallTime,
     change: &chinwag_crdt::Change,
@@ -76,13 +77,13 @@ fn changes(
         }
         From::Deleted { kind: Kind::Flag, .. } => vec![What::Disable {}],
         From::Deleted { kind, was: removed, .. } => {
-            // A later write of the same commit may have begun it anew, and has a change of its own.
+            // A later write of the same commit may have recreated the key, and has its own change.
             deleted = Some(cell_kind(*kind));
             was = removed.iter().map(Bytes::from).collect();
             vec![What::Del {}]
         }
         From::Incremented { by, total } => vec![What::Incr { by: Count(*by), count: Count(*total) }],
-        // Increments that the reset had not seen are left.
+        // Increments that are concurrent with the reset remain.
         From::Reset { taken, total } if replica.kinds(&change.key).contains(&Kind::Counter) => {
             vec![What::Incr { by: Count(taken.saturating_neg()), count: Count(*total) }]
         }
@@ -112,7 +113,7 @@ fn changes(
         what,
         origin: origin.clone(),
         age_ms,
-        // Where there are several changes, it is empty.
+        // Only the first of several changes has it.
         was: std::mem::take(&mut was),
         concurrent: is_concurrent,
         position: None,
@@ -120,7 +121,7 @@ fn changes(
     effects.into_iter().map(to_change).collect()
 }
 
-/// What a register shows now that concurrent writes have met in it. The values that it does not show are added to `was`.
+/// The winning value of a register after concurrent writes. The other values are added to `was`.
 fn merged<'a>(
     replica: &Replica,
     key: &Key,

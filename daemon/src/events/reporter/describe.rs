@@ -152,7 +152,7 @@ impl<'a> Describer<'a> {
             Gossip::Applied { change, path, age_ms } => {
                 let (path, from) = arrival(*path);
                 let line = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
-                // A whole cell does not show which write removed something.
+                // A state transfer doesn't show which write removed a value.
                 let line = match change.dot {
                     Some(dot) => {
                         line.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot))
@@ -243,7 +243,7 @@ impl<'a> Describer<'a> {
                     .with("keys", some.join(" "))
             }
             Gossip::Replaced { from, keys, overwritten } => {
-                // After each long absence there are newer values.
+                // Overwritten values are normal after a long absence; deleted keys are not.
                 let level = if *keys > 0 { Level::Warn } else { Level::Info };
                 let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
                 line.with("keys", *keys).with("overwritten", *overwritten)
@@ -269,7 +269,7 @@ impl<'a> Describer<'a> {
     }
 }
 
-/// How a write arrived, and from which member.
+/// The path on which a write arrived, and the member that sent it.
 pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
     match path {
         Path::Local => (TracePath::Local, None),

@@ -1,7 +1,7 @@
-//! What a write changed for readers, as fields of its row in the log.
+//! The effect of a write, as fields of its log event.
 //!
-//! A log has more readers than the store and is kept for longer, so it has the operation alone. Even a hash would give away a
-//! short value. Only `--log-private`, with which tests check histories, adds the values.
+//! A log has more readers than the store and lives longer, so it has only the operation. Even a hash would reveal a short
+//! value. Only `--log-private`, with which tests check histories, adds the values.
 
 use crate::events::LogEvent;
 use chinwag_api::Count;
@@ -9,7 +9,7 @@ use chinwag_base::Value;
 use chinwag_crdt::What;
 use serde_json::json;
 
-/// Values that a row has at most. A set that is deleted can have any number of elements.
+/// Values in one event. A deleted set can have any number of elements.
 const VALUES_MAX: usize = 16;
 
 /// The operation behind a change; `none` if a read shows no difference.
@@ -27,7 +27,7 @@ pub(crate) const fn op(what: &What) -> &'static str {
 }
 
 impl LogEvent {
-    /// With the values that a write changed. Fields that would say nothing are left out.
+    /// Adds the values that a write changed. Empty fields are omitted.
     pub(crate) fn with_effect(self, what: &What) -> Self {
         match what {
             What::Set { value, was, concurrent, shown } => {

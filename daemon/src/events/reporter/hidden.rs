@@ -1,8 +1,9 @@
-//! The changes that watchers see of keys with hidden values.
+//! Changes of cells with hidden values.
 //!
-//! The change of an entry describes the stored cell. That is what readers see, unless the cell has values whose lease is over:
-//! those disappear without an entry, return when their writer does, and are deleted when readers have long stopped seeing them.
-//! So for each such cell, the content that watchers last received is kept here, and they receive the difference from it.
+//! The change of an entry describes the stored cell. Readers see the same, unless the cell has values whose lease has
+//! expired: those disappear without an entry, return when their writer does, and are deleted long after readers last saw
+//! them. So this module stores the content that watchers last received of each such cell, and sends them the difference
+//! from it.
 
 use chinwag_base::{Digest, Key, Value};
 use chinwag_crdt::{Change, Kind, Read, Replica, What};
@@ -20,7 +21,7 @@ struct Sent {
 }
 
 impl Hidden {
-    /// What watchers receive in place of an entry's change; `None` if they receive that change.
+    /// The changes that replace an entry's change; `None` if the cell has no hidden values.
     pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
         if matches!(change.what, What::Incremented { .. } | What::Reset { .. }) {
@@ -33,7 +34,7 @@ impl Hidden {
         Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
     }
 
-    /// What watchers receive when values of a cell are hidden or shown again. `stored` is from [`Replica::take_toggled`].
+    /// The changes when values of a cell are hidden or shown again. `stored` is from [`Replica::take_toggled`].
     pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
         let effects = match self.0.remove(key) {

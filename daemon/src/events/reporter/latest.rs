@@ -8,15 +8,15 @@ use chinwag_crdt::Dot;
 use chinwag_gossip::Gossip;
 use std::collections::VecDeque;
 
-/// Names of members without a change that are listed. The counts show how many there are.
+/// Members that `lacked_by` lists. The counts cover all.
 const LACKING_MAX: usize = 8;
 const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
 
-/// The changes, oldest first.
+/// The latest changes, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     changes: VecDeque<Tracked>,
-    /// Number of the oldest ones that have reached all members.
+    /// The length of the prefix of `changes` that has reached all members.
     complete: usize,
 }
 
@@ -30,12 +30,12 @@ struct Tracked {
     replication: Replication,
 }
 
-/// How far a change has come.
+/// The replication state of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Replication {
-    /// This member is not known to have it. Members before it, in id order, are.
+    /// The first member, in id order, that is not known to have the change.
     MissingOn(NodeId),
-    /// All members had it.
+    /// All members have acknowledged the change.
     Complete,
 }
 
@@ -62,7 +62,7 @@ impl Latest {
         }
     }
 
-    /// Notes which changes have reached all members. Call it when their clocks may have changed.
+    /// Records which changes have reached all members. Call it when their clocks may have changed.
     pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
         let is_complete = |change: &&Tracked| change.replication == Replication::Complete;
         self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
@@ -107,7 +107,7 @@ impl Latest {
     }
 }
 
-/// A change with at most [`LATEST_VALUE_BYTES_MAX`] of its value, and whether it was cut.
+/// Truncates a change's value to [`LATEST_VALUE_BYTES_MAX`]. Also returns whether it was longer.
 fn truncated(what: &What) -> (What, bool) {
     let mut what = what.clone();
     let (What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value }) = &mut what

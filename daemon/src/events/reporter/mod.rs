@@ -1,6 +1,4 @@
-//! Turns the node's events into rows of the log, events of the API and changes of a watch.
-//!
-//! There is no other source for them. The names of events and fields are stable, and the same in the log and the API.
+//! Reports the node's events: as log events to the [`EventSink`], and as changes to watching clients.
 
 mod absences;
 mod changes;
@@ -28,7 +26,7 @@ use describe::{Describer, WRITE_APPLIED};
 use latest::Latest;
 use writes::WriteLog;
 
-/// Turns events into rows, logs them and hands them on.
+/// Converts the node's events and publishes them. It also has the members' display names, and tracks the latest writes.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
@@ -37,8 +35,8 @@ pub(crate) struct Reporter {
     changes: ChangeFeed,
     absences: Absences,
     writes: WriteLog,
-    /// Whether events have values and generations, which the checkers of tests need. A generation would help to guess a short
-    /// value from two digests.
+    /// Whether events include values and generations, which the history checkers of tests need. A generation would help an
+    /// attacker to guess a short value from two digests.
     is_private: bool,
 }
 
@@ -51,17 +49,16 @@ impl Reporter {
         Reporter { names, events, latest, changes: ChangeFeed::default(), absences, writes, is_private }
     }
 
-    /// Notes the members that a starting node remembers: they aren't new when they appear.
+    /// Records the members that a starting node has stored, so that they aren't logged as new.
     pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
         self.absences = Absences::new(now, membership);
     }
 
-    /// Learns a member's name.
     pub(crate) fn learn_name(&mut self, id: NodeId, name: &Name) {
         self.names.insert(id, name);
     }
 
-    /// Takes the names of all members and former members.
+    /// Records the names of all members and former members.
     pub(crate) fn learn_names(&mut self, membership: &chinwag_membership::Membership) {
         for record in membership.records() {
             self.names.insert(record.id(), &record.statement().name);
@@ -77,12 +74,12 @@ impl Reporter {
         }
     }
 
-    /// What people call a node: see [`Names::label`].
+    /// A node's display name: see [`Names::label`].
     pub(crate) fn name(&self, id: &NodeId) -> String {
         self.names.label(id)
     }
 
-    /// How often each event has happened since the start.
+    /// Occurrences of each event since the daemon's start.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.events.counts().into_iter()
     }
@@ -97,7 +94,7 @@ impl Reporter {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
-                // The row takes longer to build than the write takes to apply.
+                // Building the event takes longer than applying the write.
                 if self.events.is_enabled(Level::Debug) {
                     self.events.emit_at(at, self.describe(event));
                 } else {
@@ -136,7 +133,7 @@ impl Reporter {
         }
     }
 
-    /// Logs the members that are silent without a verdict, or no longer. Call it once a second.
+    /// Logs members that have become unreachable without a verdict, or reachable again. Call it once a second.
     pub(crate) fn check_silence(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.log_reachable_again(now, at, node);
         let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);
@@ -148,7 +145,7 @@ impl Reporter {
         lines.into_iter().for_each(|line| self.events.emit_at(at, line));
     }
 
-    /// Logs the lines that were held back and are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].
+    /// Logs the deferred lines that are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].
     pub(crate) fn flush(&mut self, now: Moment, at: impl FnOnce() -> WallTime, node: &Node) {
         if self.writes.is_due(now) {
             self.writes.flush((now, at()), node.gossip().replica(), &self.names);
@@ -159,12 +156,12 @@ impl Reporter {
         self.writes.next_deadline()
     }
 
-    /// Logs all lines that were held back, because the node stops.
+    /// Logs all deferred lines. Call it when the node stops.
     pub(crate) fn close(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.writes.close((now, at), node.gossip().replica(), &self.names);
     }
 
-    /// Notes which of the latest changes have reached all members.
+    /// Records which of the latest changes have reached all members.
     pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Replication) {
         self.latest.track_replication(now, gossip);
     }

@@ -21,13 +21,13 @@ const CLEO: usize = 2;
 enum Due {
     Frame(NodeId, Lane, Vec<u8>),
     Fsynced(BatchId),
-    /// What the driver does once a second.
+    /// The driver's work of each second.
     Second,
     /// The observer's deadline.
     Flush,
 }
 
-/// Three nodes, each with an observer that is driven as the daemon's is.
+/// Three nodes, each with a reporter that is called as the driver calls it.
 struct World {
     hosts: Hosts<Node, Due>,
     reporters: Vec<Reporter>,
@@ -118,7 +118,7 @@ impl World {
         events
     }
 
-    /// The same as lines, without times and padding.
+    /// Those events as text, without times and padding.
     fn lines(&self, host: usize, since: WallTime) -> Vec<String> {
         let words = |event: &NodeEvent| {
             line(event, Style::default()).split_whitespace().skip(2).collect::<Vec<_>>().join(" ")

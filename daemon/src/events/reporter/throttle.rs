@@ -1,8 +1,8 @@
-//! Keeps the lines about the replicated state within [`LOG_LINES_PER_SECOND_MAX`].
+//! Summarises the lines about the replicated state under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
 //!
-//! While there are few, each is logged at once. Then they are held for a second, after which each kind has one line: the
-//! number of writes, the first warning of each name with the number of the others, and the agreement of the members if it
-//! still holds. That continues until a second has few lines again.
+//! At a low rate each line is logged at once. Above it, lines are deferred for a second, after which each kind has one
+//! line: the number of writes, the first warning of each name with the number of the rest, and the members' convergence if
+//! it still holds. That continues until the rate is low again.
 
 use super::LogEvent;
 use crate::events::names::Names;
@@ -16,30 +16,30 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Ordinary lines that are logged at once within a second. The rest of the limit is for [`Priority::Urgent`] ones.
 const BURST: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
-/// How a line is treated under load.
+/// The treatment of a line under load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// It marks the end of a partition, and is held only if the limit is reached.
+    /// The end of a partition. It is deferred only at the hard limit.
     Urgent,
-    /// It says that members agree. Only the latest counts, and only until the state changes.
+    /// Convergence. Only the latest line counts, and only until the state changes.
     Agreement,
     Normal,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// When the lines of the last second were logged.
+    /// The times of the lines that were logged in the last second.
     recent: VecDeque<Moment>,
     deferred: Option<Deferred>,
 }
 
-/// The lines of one second.
+/// The deferred lines of one second.
 #[derive(Debug, Default)]
 struct Deferred {
     until: Moment,
     offered: usize,
     writes: Writes,
-    /// One for each name.
+    /// The first line of each name.
     others: Vec<LogEvent>,
     agreement: Option<LogEvent>,
 }
@@ -49,7 +49,7 @@ struct Writes {
     local: u64,
     received: u64,
     authors: BTreeSet<NodeId>,
-    /// The line of the first one, in case it stays the only one.
+    /// The line of the first write, which is logged if no other follows.
     first: Option<LogEvent>,
 }
 
@@ -84,12 +84,12 @@ impl Throttle {
         None
     }
 
-    /// The members no longer agree, or a newer line says that they do.
+    /// Drops the deferred convergence line, because it is out of date.
     pub(super) fn drop_agreement(&mut self) {
         self.deferred.iter_mut().for_each(|deferred| deferred.agreement = None);
     }
 
-    /// Where to hold a line; `None` if it is logged now.
+    /// Returns the deferred lines that a new line must join; `None` if it may be logged now.
     fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut Deferred> {
         let has_capacity = match priority {
             Priority::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
@@ -117,12 +117,12 @@ impl Throttle {
         self.deferred.as_ref().map(|deferred| deferred.until)
     }
 
-    /// Ends the present second early, so that an urgent line doesn't overtake the held ones.
+    /// Ends the current second early, so that an urgent line doesn't overtake deferred ones.
     pub(super) fn expire_now(&mut self, now: Moment) {
         self.deferred.iter_mut().for_each(|deferred| deferred.until = now);
     }
 
-    /// The lines for a second that has ended.
+    /// Returns the deferred lines if their second has ended.
     pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<LogEvent> {
         let Some(mut deferred) = self.deferred.take_if(|deferred| deferred.until <= now) else {
             return Vec::new();
@@ -136,7 +136,7 @@ impl Throttle {
         lines
     }
 
-    /// All held lines.
+    /// Returns all deferred lines.
     pub(super) fn close(&mut self, names: &Names) -> Vec<LogEvent> {
         self.deferred.take().map_or_else(Vec::new, |mut deferred| deferred.take(usize::MAX, names))
     }

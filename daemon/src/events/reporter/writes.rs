@@ -1,6 +1,6 @@
-//! The default log's account of the replicated state: writes, catch-ups, conflicts, agreement.
+//! The default log's lines about the replicated state: writes, catch-ups, conflicts and convergence.
 //!
-//! Each write is in it once: in a line of its own, in the sum of a second under load, or in the numbers of a catch-up.
+//! Each write appears once: in its own line, in the sum of a second under load, or in the counts of a catch-up.
 
 use super::LogEvent;
 use super::throttle::{Priority, Throttle};
@@ -15,10 +15,10 @@ use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A difference that lasted longer is more than a write on its way, and its end is logged also under load.
+/// A longer divergence is more than a write in flight, so its end is logged even under load.
 const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
-/// Now, by both clocks.
+/// The current monotonic time and wall time.
 type Now = (Moment, WallTime);
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct WriteLog {
     is_catching_up: bool,
     /// Keys with new conflicts. They wait for the end of the commit or catch-up, which may also bring the write that ends them.
     conflicts: BTreeSet<Key>,
-    /// Writes that caused further ones.
+    /// Conflicts beyond [`LOG_CONFLICTS_MAX`].
     more_conflicts: u64,
 }
 
@@ -38,7 +38,7 @@ impl WriteLog {
         WriteLog { events, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
     }
 
-    /// A write has become visible, by a path and after so many milliseconds.
+    /// Logs a write that has become visible, `age_ms` after it was made.
     pub(super) fn applied(
         &mut self,
         (now, at): Now,
@@ -65,7 +65,7 @@ impl WriteLog {
             | Path::Relayed { by: peer }
             | Path::Synced { from: peer }
             | Path::Joined { from: peer } => {
-                // A whole cell does not show which write removed something.
+                // A state transfer doesn't show which write removed a value.
                 Some(change.dot.map_or(peer, |dot| dot.replica.node))
             }
         };
@@ -81,7 +81,7 @@ impl WriteLog {
         }
     }
 
-    /// Any other event of the replicated state, with its row.
+    /// Logs any other gossip event, given its line.
     pub(super) fn event(
         &mut self,
         now: Now,
@@ -177,7 +177,7 @@ fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
             line.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
         }
     };
-    // Another member chooses the key, so a command that a person may paste has it only if a shell leaves it alone.
+    // Another member chooses the key, so the suggested command includes it only if it has no shell metacharacters.
     let is_plain = |name: &str| {
         !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
     };

@@ -50,7 +50,7 @@ fn a_down_event_between_two_samples_marks_its_second() {
 #[test]
 fn seconds_are_blank_while_the_process_is_stalled() {
     let mut ring = ring();
-    // A look every 1.05 s passes over a second now and then, which is no stall.
+    // Sampling every 1.05 s skips a second now and then, which is no stall.
     let drifting = (0..30).map(|n| f64::from(n) * 1.05);
     drifting.for_each(|second| ring.sample(at(second), [sample(1, Mark::IN_SYNC)]));
     assert_eq!(marks(&ring, 1), [MarkKind::InSync; 30]);
@@ -121,14 +121,13 @@ fn faulty_and_connected_members_get_rows_first() {
     // They keep it when they have recovered, because the outage is still on the page.
     (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| Mark::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
-    // And what happens to a member without a row is in the row of all others.
+    // An event of a member without a row is recorded in `others`.
     let rowless = (0..2 * rows).find(|n| !has_row(&ring, *n)).unwrap();
     ring.mark(at(500.0), id(rowless), Mark::DOWN);
     ring.sample(at(501.0), all(|_| Mark::IN_SYNC));
     assert_eq!(ring.seconds().others.0.last(), Some(&Mark::DOWN.byte()));
 }
 
-/// Members come and go for a day, and the memory stays within 600 KiB.
 #[test]
 fn memory_is_bounded_under_churn_of_4_096_members() {
     let mut ring = ring();
@@ -182,7 +181,7 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
     let (again, damaged) = restored(&path);
     ring.sample(at(620.0), []);
     assert!(again.minutes() == ring.minutes() && damaged == 0, "each minute is the same as before");
-    // A day later nothing of it counts.
+    // A day later all of it has expired.
     let recorded = file::read(&path, id(0)).unwrap();
     let mut late = Ring::new(id(0), 9, at(90_000.0));
     late.restore(&recorded.members, recorded.minutes);
@@ -203,7 +202,6 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
 }
 
 proptest! {
-    /// Whatever happens, each complete minute is the maximum of its seconds, for each row and for all others together.
     #[test]
     fn a_minute_is_the_maximum_of_its_seconds(
         steps in prop::collection::vec((1_u64..5_000, 0_u64..6, any::<u8>(), any::<bool>()), 1..400),
@@ -264,7 +262,6 @@ proptest! {
         }
     }
 
-    /// Any file is read or refused.
     #[test]
     fn a_corrupt_file_never_causes_a_panic(at in 0..FILE_BYTES, byte in any::<u8>()) {
         let mut bytes = WRITTEN.clone();

@@ -1,4 +1,4 @@
-//! A client that follows the changes of a watch holds what a read shows, after every commit and whatever has met.
+//! A client that applies the changes of a watch has the replica's content after every commit.
 
 use super::*;
 use chinwag_base::limits::SLICE_CELLS_MAX;
@@ -7,12 +7,13 @@ use chinwag_crdt::{Entry, Op, Staged, Term};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What there is of one type at a key or field: a register's value, a counter's sum, a set's elements, a flag's nothing.
+/// The content of one type at a key or field: a register's value, a counter's sum, a set's elements, or an empty string
+/// for a flag.
 type Leaf = BTreeSet<Vec<u8>>;
 /// By key, names of fields, and type.
 type Leaves = BTreeMap<(String, Vec<String>, CellKind), Leaf>;
 
-/// What a page does with each change, as `docs/src/reference/http.md` says it.
+/// Applies a change as `docs/src/reference/http.md` specifies.
 fn follow(mirror: &mut Leaves, change: &Change) {
     let Change { key, field, what, beside, .. } = change;
     mirror.retain(|(of, at, kind), _| {
@@ -63,7 +64,7 @@ fn shown(replica: &Replica) -> Leaves {
     leaves
 }
 
-/// A daemon's replica, and a page that follows its changes.
+/// A replica, and a client's mirror of it.
 struct Watched {
     replica: Replica,
     feed: ChangeFeed,
@@ -101,7 +102,7 @@ impl Watched {
     }
 }
 
-/// What the property below once found: both changes are told when the set has the new element already.
+/// Regression: both changes are converted when the set already has the new element.
 #[test]
 fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     let key: Key = "k".parse().unwrap();
@@ -145,11 +146,11 @@ const NOW: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 enum Step {
     /// Writes at one replica.
     Write(usize, Op),
-    /// Brings one of the entries so far to a replica, in any order.
+    /// Delivers one of the earlier entries to a replica, in any order.
     Deliver(usize, prop::sample::Index),
-    /// Makes visible what has been staged at a replica.
+    /// Commits a replica's staged entries.
     Commit(usize),
-    /// Brings the whole cells of one replica to another.
+    /// Transfers the state of one replica to another.
     Join(usize, usize),
     /// One replica considers another's writer present, or down.
     Present(usize, usize, bool),
