@@ -27,7 +27,7 @@ impl ChangeFeed {
     ) -> Vec<Change> {
         let substitute = self.hidden.applied(change, replica);
         let visible = substitute.as_deref().unwrap_or(std::slice::from_ref(change));
-        visible.iter().flat_map(|change| changes(at, change, path, age_ms, replica, names)).collect()
+        visible.iter().flat_map(|change| convert(at, change, path, age_ms, replica, names)).collect()
     }
 
     /// The client's changes when a lease hides values or shows them again. This member decides that, so it is their
@@ -41,14 +41,14 @@ impl ChangeFeed {
         names: &Names,
     ) -> Vec<Change> {
         let visible = self.hidden.toggled(key, stored, replica);
-        let changes = visible.iter().flat_map(|change| changes(at, change, Path::Local, 0, replica, names));
+        let changes = visible.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names));
         changes.map(|change| Change { origin: names.label(&replica.me().node), ..change }).collect()
     }
 }
 
 /// Converts one change of the replica. A commit becomes visible atomically, so after concurrent writes the value is the
 /// one that `replica` has now.
-fn changes(
+fn convert(
     at: WallTime,
     change: &chinwag_crdt::Change,
     path: Path,
