@@ -1,43 +1,38 @@
 //! A running node: store, network and driver, for one overlay or for none.
 //!
-//! A daemon that joins an overlay stops one engine and starts another on the same home, while its API stays.
+//! An [`Engine`] is the handle of the driver's task, which owns the node. A daemon that joins an overlay stops its engine and
+//! starts another on the same data directory. [`State`] holds everything that outlives such a restart.
 
 pub(crate) mod authorizer;
 pub(crate) mod blob_store;
-pub(crate) mod budgets;
-pub(crate) mod driver;
+mod command;
+mod driver;
 pub(crate) mod gauges;
 pub(crate) mod health;
+mod listen;
+mod recovery;
 mod registration;
 mod state;
 
-pub use driver::StopMode;
-pub(crate) use driver::{Command, ReplicaSummary, StopReason};
-
+pub use command::StopMode;
+pub(crate) use command::{Command, EngineError, ReplicaSummary, StopReason, stopping};
 pub(crate) use state::{ExistingStore, State};
 
-use driver::{Driver, Turn};
-use health::{CHECK_DISK, Problem, ProblemKind, RESTART};
-
-use crate::config::{Config, Listen, PORT, ProfileName};
-use crate::engine::authorizer::Authorizer;
-use crate::engine::blob_store::OverlayBlobStore;
-use crate::engine::gauges::Gauges;
-use crate::events::EventSink;
+use crate::config::Config;
 use crate::events::history::{History, Recorder};
-use crate::events::{LogEvent, Reporter};
+use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::{ExternalAddresses, Mapper};
-use crate::net::transport::{self as network, Network, NetworkConfig, NetworkError, PeerClocks};
+use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::dht::{self as records, RecordStorage};
-use crate::store::members::{self as members_file, MembersWriter};
-use crate::store::state::{self as storage, BadRow, Jobs, Offer, OpenInvite, Opened, Storage, Store};
+use crate::store::members::MembersWriter;
+use crate::store::state::{self as storage, Jobs, Offer, OpenInvite, Opened, Storage, Store};
+use authorizer::Authorizer;
+use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
-use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::address::Transport;
 use chinwag_base::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, Name, NodeId, RequestId, Role, WallTime};
@@ -46,11 +41,12 @@ use chinwag_dht::BlobHash;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
-use chinwag_os::Progress;
-use chinwag_os::clock;
-use chinwag_os::lock;
+use chinwag_os::{Progress, clock, lock};
+use driver::{Connections, Disks, Parts};
+use gauges::Gauges;
+use health::{CHECK_DISK, Problem, ProblemKind, RESTART};
+use recovery::{no_thread, quarantined};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -89,30 +85,6 @@ pub(crate) struct Engine {
     kad_gateway: Option<kad::KadGateway>,
 }
 
-/// Why a request had no answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EngineError {
-    /// Too many requests wait.
-    Busy,
-    /// The node is stopping.
-    Stopping,
-}
-
-/// The error for a request to a daemon that is stopping.
-pub(crate) fn stopping() -> Failure {
-    Failure::new(Kind::Leaving, "the daemon is stopping")
-}
-
-impl From<EngineError> for Failure {
-    fn from(error: EngineError) -> Failure {
-        match error {
-            EngineError::Busy => Failure::new(Kind::Busy, "too many requests are waiting already")
-                .hint("try again in a moment"),
-            EngineError::Stopping => stopping(),
-        }
-    }
-}
-
 impl Engine {
     /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
     /// its replicated state too, so no client sees it without.
@@ -128,7 +100,7 @@ impl Engine {
         let keypair = data_dir.keypair(clock::entropy)?;
         let credentials = data_dir.credentials()?;
         if let Some(credentials) = &credentials {
-            check_grant(credentials, keypair.id())?;
+            recovery::check_grant(credentials, keypair.id())?;
         }
         // A node that has just joined has no databases as a member yet.
         let missing = crate::store::missing::at_start(data_dir, credentials.is_some() && seed.is_none());
@@ -138,7 +110,7 @@ impl Engine {
 
         let mut reporter = Reporter::new(keypair.id(), name.clone(), log.clone(), config.log_private);
         let members = match &credentials {
-            Some(credentials) => stored_members(data_dir, credentials, &reporter)?,
+            Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,
             None => StoredMembers::default(),
         };
         for (path, why) in missing {
@@ -159,7 +131,7 @@ impl Engine {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
-            Some(_) => open(data_dir, config, blobs.clone(), log.clone()).await?,
+            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), log.clone()).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
@@ -172,7 +144,9 @@ impl Engine {
         let authorizer =
             Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log.clone());
         let network = match &credentials {
-            Some(_) => Some(listen(data_dir, config, &keypair, &authorizer, blobs, &verifier).await?),
+            Some(_) => Some(
+                listen::start_transport(data_dir, config, &keypair, &authorizer, blobs, &verifier).await?,
+            ),
             // Without an overlay there are no members that could connect.
             None => None,
         };
@@ -181,42 +155,45 @@ impl Engine {
         let (node, build) = {
             let state = chinwag_gossip::Recovered::default();
             let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
-            node(config, &keypair, grant, name, generation, recovered, verifier)
+            recovery::build_node(config, &keypair, grant, name, generation, recovered, verifier)
         };
         reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
-        let announced = config.announce.iter().flat_map(|at| transports(*at)).collect();
+        let announced = config.announce.iter().flat_map(|at| listen::transports(*at)).collect();
         let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
         let mapper = maps_ports.then(|| Mapper::start(external_addresses.clone(), log));
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driving = Progress::default();
-        let driver = Driver {
+        let parts = Parts {
             node,
-            network: network.clone().zip(inbox),
-            mapper,
-            storage: storage.clone(),
+            connections: Connections::new(
+                network.clone().zip(inbox),
+                mapper,
+                addresses,
+                external_addresses.clone(),
+                gauges.clone(),
+            ),
+            disks: Disks::new(
+                (storage.clone(), stored),
+                (records.clone(), records_stored),
+                ages_file,
+                gauges.clone(),
+            ),
             members: credentials
                 .as_ref()
                 .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay())),
             authorizer: authorizer.clone(),
-            stored,
-            records: records.clone(),
-            records_stored,
             commands: queue,
             reporter,
-            ages: ages_file,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
-            external_addresses: external_addresses.clone(),
             progress: driving.clone(),
-            addresses,
-            turn: Turn::default(),
         };
         let (tell, stopped) = watch::channel(None);
         tokio::spawn(async move {
-            let how = driver.run().await;
+            let how = driver::run(parts).await;
             let _ = tell.send(Some(how));
         });
         let engine = Engine {
@@ -478,196 +455,4 @@ impl Engine {
             mpsc::error::TrySendError::Closed(_) => EngineError::Stopping,
         })
     }
-}
-
-/// Reads the members file, or creates it at the first start in an overlay.
-fn stored_members(
-    data_dir: &DataDir,
-    credentials: &Credentials,
-    reporter: &Reporter,
-) -> Result<StoredMembers, Failure> {
-    let path = data_dir.members_path();
-    if let Some(members) = members_file::read(&path, credentials.overlay())? {
-        return Ok(members);
-    }
-    let is_lost = !path.exists() && data_dir.last_port().is_some();
-    if is_lost {
-        let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
-        let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
-        reporter.emit(row.with("why", why));
-    }
-    let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
-    members_file::write(&path, credentials.overlay(), &members).map_err(|e| {
-        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
-    })?;
-    Ok(members)
-}
-
-fn no_thread(error: std::io::Error) -> Failure {
-    Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
-}
-
-/// One event for each run of rows with the same damage: a lost journal has thousands.
-fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
-    bad_rows.chunk_by(BadRow::eq).map(|same| {
-        let row = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
-        row.with("rows", same.len()).with("why", same[0].why.as_str())
-    })
-}
-
-fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
-    credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
-        let failure =
-            Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", credentials.name));
-        failure.because(e.to_string()).hint(
-            "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
-        )
-    })
-}
-
-fn node(
-    config: &Config,
-    keypair: &Keypair,
-    grant: Grant,
-    name: &Name,
-    generation: Generation,
-    recovered: chinwag_node::Recovered,
-    verifier: Verifier,
-) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
-    let mut membership = chinwag_membership::Config::new(grant.overlay());
-    membership.profile = match config.profile {
-        ProfileName::Fast => chinwag_membership::Profile::Fast,
-        ProfileName::Lan => chinwag_membership::Profile::Lan,
-        ProfileName::Wan => chinwag_membership::Profile::Wan,
-    };
-    let me = chinwag_node::Identity {
-        keypair: keypair.clone(),
-        grant,
-        name: name.clone(),
-        generation,
-        addresses: Vec::new(),
-        tags: config.tags.clone(),
-    };
-    Node::without_state(
-        chinwag_node::Config {
-            membership,
-            gossip: chinwag_gossip::Config {
-                log_bytes_max: config.history_max,
-                checkpoint_rows: config.checkpoint_every,
-                ..chinwag_gossip::Config::default()
-            },
-            dht: chinwag_dht::Config::default(),
-            verifier,
-        },
-        me,
-        recovered,
-        rand::random(),
-        clock::now(),
-    )
-}
-
-/// Opens the Kademlia gateway, if `--open` is set.
-async fn open(
-    data_dir: &DataDir,
-    config: &Config,
-    blobs: Arc<dyn BlobStore>,
-    events: EventSink,
-) -> Result<Option<kad::KadGateway>, Failure> {
-    if config.open.is_empty() {
-        return Ok(None);
-    }
-    let keypair = data_dir.gateway_keypair(clock::entropy)?;
-    let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
-    kad::KadGateway::open(&keypair, &listen, blobs, events).await.map(Some)
-}
-
-async fn listen(
-    data_dir: &DataDir,
-    config: &Config,
-    keypair: &Keypair,
-    authorizer: &Authorizer,
-    blobs: Arc<dyn BlobStore>,
-    verifier: &Verifier,
-) -> Result<(Network, network::Inbox), Failure> {
-    let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
-        // The port of last time, so that the addresses which others remember stay true; else the usual one; else any.
-        let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
-        ports.dedup();
-        ports.into_iter().map(everywhere).collect()
-    } else {
-        vec![config.listen.iter().flat_map(|wish| transports(*wish)).collect()]
-    };
-    let mut failure = None;
-    for listen in wishes {
-        let network = NetworkConfig {
-            keypair: keypair.clone(),
-            listen,
-            admission: Arc::new(authorizer.clone()),
-            blobs: blobs.clone(),
-            verifier: verifier.clone(),
-            relays: config.relay,
-        };
-        match network::start(network).await {
-            Ok(started) => return Ok(started),
-            Err(NetworkError::Listen { source, .. })
-                if config.listen.is_empty() && source.kind() == std::io::ErrorKind::AddrInUse =>
-            {
-                failure =
-                    Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
-            }
-            Err(error) => return Err(listen_failure(config, error)),
-        }
-    }
-    Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
-}
-
-/// The addresses to bind for one wish: TCP and QUIC on one port number, or one of them.
-fn transports(listen: Listen) -> Vec<Address> {
-    match listen {
-        Listen::Both(mut socket) => {
-            if socket.port() == 0 {
-                socket.set_port(network::free_port(socket.ip()).unwrap_or(0));
-            }
-            vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
-        }
-        Listen::One(address) => vec![address],
-        Listen::Port(port) => everywhere(port),
-    }
-}
-
-/// Every interface, one port number for all. Port 0 becomes one that is free now.
-fn everywhere(port: u16) -> Vec<Address> {
-    let port = if port == 0 { network::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
-    let both = |ip: IpAddr| transports(Listen::Both(SocketAddr::new(ip, port)));
-    let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
-    if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-        addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));
-    }
-    addresses
-}
-
-/// The error for an address that cannot be bound. Names the daemon that has the port, if there is one.
-fn listen_failure(config: &Config, error: NetworkError) -> Failure {
-    let NetworkError::Listen { address, source } = error else {
-        return Failure::new(Kind::Internal, error.to_string());
-    };
-    let port = address.socket.port();
-    if source.kind() != std::io::ErrorKind::AddrInUse {
-        return Failure::new(Kind::Taken, format!("cannot listen on {address}"))
-            .because(source.to_string())
-            .hint("use another address: --listen IP:PORT");
-    }
-    let listing = config.runtime_dir.as_ref().and_then(|dir| Runtime::at(dir).list().ok());
-    let holder = listing
-        .into_iter()
-        .flat_map(|l| l.live)
-        .find(|entry| {
-            entry.addresses.iter().any(|a| a.socket.port() == port && a.transport == address.transport)
-        })
-        .map_or_else(
-            || "another program".to_owned(),
-            |entry| format!("chinwagd \"{}\" (pid {})", entry.name, entry.pid),
-        );
-    Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
-        .hint("leave --listen out: the daemon then chooses a free port")
 }

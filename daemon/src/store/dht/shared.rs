@@ -4,11 +4,12 @@
 //! error has it opened again and tries once more; only what fails on a fresh database is told. Opening waits until nobody
 //! has the file open, and of several who met the same error the first does it for all.
 
-use crate::engine::driver::UNPOISONED;
 use crate::store::state::database::SafeDatabase;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
+
+const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
 /// Opens the file.
 pub(super) type Opener = Box<dyn Fn() -> Result<SafeDatabase, String> + Send + Sync>;

@@ -1,0 +1,226 @@
+//! The driver's side of the network: turns its events into inputs of the node, and carries out the node's sends and dials.
+
+use super::budgets::Budgets;
+use crate::engine::gauges::Gauges;
+use crate::events::{LogEvent, Reporter};
+use crate::net::nat::{ExternalAddresses, Mapper};
+use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
+use chinwag_api::event::Level;
+use chinwag_base::{Address, Lane, Moment, NodeId, Notice};
+use chinwag_membership::{Input as Membership, Lost, Route};
+use chinwag_node::Input;
+use chinwag_os::{clock, lock};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+pub(in crate::engine) struct Connections {
+    /// `None` outside an overlay.
+    transport: Option<(Network, Inbox)>,
+    mapper: Option<Mapper>,
+    budgets: Budgets,
+    listen_addresses: watch::Sender<Vec<Address>>,
+    external_addresses: Arc<Mutex<ExternalAddresses>>,
+    gauges: Arc<Mutex<Gauges>>,
+}
+
+impl Connections {
+    pub(in crate::engine) fn new(
+        transport: Option<(Network, Inbox)>,
+        mapper: Option<Mapper>,
+        listen_addresses: watch::Sender<Vec<Address>>,
+        external_addresses: Arc<Mutex<ExternalAddresses>>,
+        gauges: Arc<Mutex<Gauges>>,
+    ) -> Self {
+        Connections {
+            transport,
+            mapper,
+            budgets: Budgets::default(),
+            listen_addresses,
+            external_addresses,
+            gauges,
+        }
+    }
+
+    pub(super) fn network(&self) -> Option<&Network> {
+        self.transport.as_ref().map(|(network, _)| network)
+    }
+
+    /// Waits for the next event; `None` if the transport's task has ended.
+    pub(super) async fn next(&mut self) -> Option<NetEvent> {
+        match &mut self.transport {
+            Some((_, inbox)) => inbox.next().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(super) fn try_next(&mut self) -> Option<NetEvent> {
+        self.transport.as_mut()?.1.try_next()
+    }
+
+    /// Charges a peer for a frame whose handling began at `began`. A frame that brought nothing new also uses up its lane's budget.
+    pub(super) fn charge(&mut self, peer: NodeId, lane: Lane, began: Moment, is_redundant: bool) {
+        let Some((_, inbox)) = &mut self.transport else { return };
+        let took = clock::now().since(began);
+        inbox.charge(&peer, began, took);
+        if is_redundant && self.budgets.charge((peer, lane), began, took) {
+            inbox.pause(peer, lane, true);
+        }
+    }
+
+    /// Resumes the lanes whose budget has refilled. Returns when the next one will have.
+    pub(super) fn resume_lanes(&mut self, now: Moment) -> Option<Moment> {
+        let (_, inbox) = self.transport.as_mut()?;
+        while let Some((peer, lane)) = self.budgets.pop_refilled(now) {
+            inbox.pause(peer, lane, false);
+        }
+        self.budgets.next_deadline()
+    }
+
+    /// Logs and records an event, and returns the node's inputs for it.
+    pub(super) fn on_event(&mut self, now: Moment, event: NetEvent, reporter: &Reporter) -> Vec<Input> {
+        match event {
+            NetEvent::Frame { peer, lane, bytes } => return vec![Input::Frame { from: peer, lane, bytes }],
+            NetEvent::Connected { peer, path, grant } => {
+                reporter.emit(path_event("connection.opened", peer, path, reporter));
+                return vec![Input::Connected { peer, grant }, self.on_path(peer, path)];
+            }
+            NetEvent::Rerouted { peer, path } => {
+                reporter.emit(path_event("connection.replaced", peer, path, reporter));
+                return vec![self.on_path(peer, path)];
+            }
+            NetEvent::Moved => {
+                reporter.emit(LogEvent::new(Level::Info, "network.changed"));
+                self.mapper.iter().for_each(Mapper::on_moved);
+                return vec![Membership::Moved.into()];
+            }
+            NetEvent::Disconnected { peer, reason } => {
+                let path = lock(&self.gauges).connections.remove(&peer);
+                let closed =
+                    LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
+                reporter.emit(closed.with("reason", reason.to_string()));
+                // The end of a circuit is no evidence against the peer: the relay may have closed it.
+                let reason =
+                    if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
+                return vec![Input::Disconnected { peer, reason }];
+            }
+            NetEvent::DialFailed { peer, why } => {
+                let mut inputs = Vec::new();
+                if let DialFailure::Evicted(eviction) = &why {
+                    let eviction = Notice::Eviction((**eviction).clone());
+                    inputs.push(Membership::Notices(vec![Arc::new(eviction)]).into());
+                }
+                inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
+                return inputs;
+            }
+            NetEvent::AddressObserved { by, at } => lock(&self.external_addresses).observe(now, by, at),
+            NetEvent::Listening(addresses) => {
+                self.listen_addresses.send_replace(addresses.clone());
+                lock(&self.external_addresses).set_listening(addresses);
+            }
+            NetEvent::ListenerFailed(why) => {
+                reporter.emit(LogEvent::new(Level::Warn, "listener.failed").with("why", why));
+            }
+            NetEvent::Refused { address, peer, why } => reporter.emit(
+                LogEvent::new(Level::Warn, "grant.refused")
+                    .with("why", why.to_string())
+                    .with_some("peer", peer.map(|peer| reporter.name(&peer)))
+                    .with_some("address", address.map(|address| address.to_string())),
+            ),
+        }
+        Vec::new()
+    }
+
+    fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
+        let source = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip()));
+        lock(&self.gauges).connections.insert(peer, path);
+        if path.route == Route::Internet && !path.dialled {
+            lock(&self.external_addresses).note_inbound();
+        }
+        if let Some(source) = source {
+            lock(&self.external_addresses).note_used(source);
+        }
+        Membership::Route { peer, route: path.route }.into()
+    }
+
+    /// Updates and returns the addresses that belong in our member record.
+    pub(super) fn advertised_addresses(
+        &mut self,
+        now: Moment,
+        membership: &chinwag_membership::Membership,
+    ) -> Vec<Address> {
+        let external = &mut lock(&self.external_addresses);
+        external.update(now, |peer| membership.route(peer) == Some(Route::Internet));
+        if let Some(mapper) = &mut self.mapper {
+            mapper.update(now, membership, external);
+        }
+        external.addresses()
+    }
+
+    /// Wakes the subscribers of the listen addresses, so that `--invite-to` writes a new invite.
+    pub(super) fn renew_invite_file(&self) {
+        self.listen_addresses.send_modify(|_| {});
+    }
+
+    /// Queues a frame. Returns the input that reports a refusal.
+    pub(super) fn send(&self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Option<Input> {
+        let network = self.network()?;
+        lock(&self.gauges).out_bytes += bytes.len() as u64;
+        match network.send(to, lane, slot, bytes) {
+            // A lost connection has its own event.
+            Ok(()) | Err(SendError::NotConnected) => None,
+            Err(SendError::Length | SendError::BulkFull) => Some(Input::SendRefused { to, lane, slot }),
+        }
+    }
+
+    /// Starts a dial. Returns the input that reports a refusal.
+    pub(super) fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> Option<Input> {
+        let has_started = self.network().is_some_and(|network| network.dial(peer, addresses));
+        let why = chinwag_membership::DialFailure::Other;
+        (!has_started).then(|| Membership::DialFailed { peer, why }.into())
+    }
+
+    /// Closes all connections and deletes the port mapping.
+    pub(super) async fn close(self) {
+        if let Some((network, _)) = self.transport {
+            network.shutdown().await;
+        }
+        if let Some(mapper) = self.mapper {
+            mapper.stop().await;
+        }
+    }
+}
+
+fn path_event(name: &'static str, peer: NodeId, path: Path, reporter: &Reporter) -> LogEvent {
+    let relay = if let Route::Relay(relay) = path.route { Some(reporter.name(&relay)) } else { None };
+    LogEvent::new(Level::Debug, name)
+        .with("peer", reporter.name(&peer))
+        .with_some("address", path.address.map(|address| address.to_string()))
+        .with_some("relay", relay)
+        .with("dialled", path.dialled)
+}
+
+fn lost(reason: &DisconnectReason) -> Lost {
+    match reason {
+        DisconnectReason::Reset => Lost::Reset,
+        DisconnectReason::ClosedByPeer => Lost::Closed,
+        DisconnectReason::TimedOut => Lost::TimedOut,
+        DisconnectReason::ClosedByUs
+        | DisconnectReason::Superseded
+        | DisconnectReason::Moved
+        | DisconnectReason::RelayLost
+        | DisconnectReason::Misbehaved(_) => Lost::Local,
+    }
+}
+
+fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
+    use chinwag_membership::DialFailure as To;
+    match why {
+        DialFailure::Refused => To::Refused,
+        DialFailure::TimedOut => To::TimedOut,
+        DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
+        // A reset may also come from a door with too many before it, so it proves no death; the next dial will.
+        DialFailure::Reset | DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => {
+            To::Other
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The driver's side of the storage threads: turns their results into inputs of the node, and records their faults.
+
+use crate::engine::ReplicaSummary;
+use crate::engine::gauges::Gauges;
+use crate::store::ages::AgesFile;
+use crate::store::dht::{RecordStorage, RecordsStored};
+use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
+use chinwag_base::Moment;
+use chinwag_dht::Input as Dht;
+use chinwag_gossip::Input as Gossip;
+use chinwag_node::{Input, Node};
+use chinwag_os::{clock, lock};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
+
+type Client<T> = oneshot::Sender<Result<T, String>>;
+
+pub(in crate::engine) struct Disks {
+    state: Storage,
+    state_results: UnboundedReceiver<Stored>,
+    records: RecordStorage,
+    record_results: UnboundedReceiver<RecordsStored>,
+    ages: AgesFile,
+    /// `None` until the node has its replicated state.
+    acknowledged: Option<AcknowledgedClocks>,
+    snapshots: VecDeque<Client<(Snapshot, ReplicaSummary)>>,
+    /// Compactions that wait for a checkpoint.
+    compactions: Vec<Client<Compacted>>,
+    gauges: Arc<Mutex<Gauges>>,
+}
+
+/// A result of one of the storage threads.
+pub(super) enum DiskEvent {
+    State(Stored),
+    Records(RecordsStored),
+}
+
+impl Disks {
+    pub(in crate::engine) fn new(
+        (state, state_results): (Storage, UnboundedReceiver<Stored>),
+        (records, record_results): (RecordStorage, UnboundedReceiver<RecordsStored>),
+        ages: AgesFile,
+        gauges: Arc<Mutex<Gauges>>,
+    ) -> Self {
+        let (acknowledged, snapshots, compactions) = Default::default();
+        Disks {
+            state,
+            state_results,
+            records,
+            record_results,
+            ages,
+            acknowledged,
+            snapshots,
+            compactions,
+            gauges,
+        }
+    }
+
+    pub(super) fn state(&self) -> &Storage {
+        &self.state
+    }
+
+    pub(super) fn records(&self) -> &RecordStorage {
+        &self.records
+    }
+
+    /// Waits for the next result; `None` if the threads of a store have ended.
+    pub(super) async fn next(&mut self) -> Option<DiskEvent> {
+        tokio::select! {
+            biased;
+            result = self.state_results.recv() => result.map(DiskEvent::State),
+            result = self.record_results.recv() => result.map(DiskEvent::Records),
+        }
+    }
+
+    pub(super) fn try_next(&mut self) -> Option<DiskEvent> {
+        let state = self.state_results.try_recv().map(DiskEvent::State);
+        state.or_else(|_| self.record_results.try_recv().map(DiskEvent::Records)).ok()
+    }
+
+    /// Returns the node's input for a result.
+    ///
+    /// # Errors
+    /// If the outcome of a write is unknown. The node must stop then.
+    pub(super) fn on_event(
+        &mut self,
+        now: Moment,
+        event: DiskEvent,
+        node: &Node,
+    ) -> Result<Option<Input>, String> {
+        match event {
+            DiskEvent::State(result) => Ok(self.on_state_result(now, result, node)?.map(Input::from)),
+            DiskEvent::Records(result) => Ok(Some(self.on_record_result(result)?.into())),
+        }
+    }
+
+    fn on_state_result(
+        &mut self,
+        now: Moment,
+        result: Stored,
+        node: &Node,
+    ) -> Result<Option<Gossip>, String> {
+        Ok(match result {
+            Stored::Persisted(batch) => {
+                lock(&self.gauges).storage_fault = None;
+                Some(Gossip::Persisted { batch })
+            }
+            Stored::Failed(batch, why) => {
+                lock(&self.gauges).storage_fault = Some(why.clone());
+                Some(Gossip::PersistFailed { batch, why })
+            }
+            // Only the state transfer fails; the store still accepts writes.
+            Stored::NotSaved(batch, why) => {
+                lock(&self.gauges).transfer_fault = Some((now, why.clone()));
+                Some(Gossip::PersistFailed { batch, why })
+            }
+            Stored::Checkpointed => Some(Gossip::Checkpointed),
+            Stored::CheckpointFailed(why) => {
+                for client in self.compactions.drain(..) {
+                    let _ = client.send(Err(why.clone()));
+                }
+                Some(Gossip::CheckpointFailed { why })
+            }
+            Stored::Snapshot(snapshot) => {
+                if let Some(client) = self.snapshots.pop_front() {
+                    let _ = client.send(snapshot.map(|snapshot| (snapshot, summary(node))));
+                }
+                None
+            }
+            // A successful probe doesn't clear a fault: its row is smaller than the write that failed.
+            Stored::Probed(Ok(())) => None,
+            Stored::Probed(Err(why)) => {
+                lock(&self.gauges).storage_fault = Some(why);
+                None
+            }
+            Stored::Broken(why) => {
+                return Err(format!("the state of the disk is unknown after a failed write: {why}"));
+            }
+        })
+    }
+
+    fn on_record_result(&mut self, result: RecordsStored) -> Result<Dht, String> {
+        match result {
+            RecordsStored::Persisted(batch) => {
+                lock(&self.gauges).records_fault = None;
+                Ok(Dht::Persisted { batch })
+            }
+            RecordsStored::Failed(batch, why) => {
+                lock(&self.gauges).records_fault = Some(why.clone());
+                Ok(Dht::PersistFailed { batch, why })
+            }
+            RecordsStored::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
+            RecordsStored::Broken(why) => {
+                Err(format!("the state of the records' disk is unknown after a failed write: {why}"))
+            }
+        }
+    }
+
+    /// Call it when the node has received its replicated state.
+    pub(super) fn on_recovered(&mut self, now: Moment, node: &Node) {
+        self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
+    }
+
+    pub(super) fn request_snapshot(&mut self, client: Client<(Snapshot, ReplicaSummary)>) {
+        self.snapshots.push_back(client);
+        self.state.snapshot();
+    }
+
+    /// Queues a compaction, which starts when the node's checkpoint is complete.
+    pub(super) fn request_compaction(&mut self, client: Client<Compacted>) {
+        self.compactions.push(client);
+    }
+
+    /// Starts the queued compactions if the checkpoint is complete.
+    pub(super) fn start_compactions(&mut self, node: &Node) {
+        if !self.compactions.is_empty() && node.gossip().is_written_down() {
+            let cut = node.gossip().replica().log_floor();
+            self.compactions.drain(..).for_each(|client| self.state.compact(cut, client));
+        }
+    }
+
+    /// Stores the members' acknowledged clocks and the ages of expiring values, if they are due.
+    pub(super) async fn store_if_due(&mut self, now: Moment, node: &mut Node) {
+        if let Some(acknowledged) = &mut self.acknowledged {
+            acknowledged.store_if_due(node.gossip(), &self.state, now);
+        }
+        if self.ages.is_due(now) {
+            self.ages.save(now, node.ages(now)).await;
+        }
+    }
+
+    /// Stores both a last time, and lets the threads finish.
+    pub(super) async fn close(mut self, node: Node) {
+        if let Some(acknowledged) = &mut self.acknowledged {
+            acknowledged.store(node.gossip(), &self.state);
+        }
+        let now = clock::now();
+        let ages = node.ages(now);
+        self.ages.close(now, ages).await;
+        self.state.close();
+        self.records.close();
+    }
+}
+
+fn summary(node: &Node) -> ReplicaSummary {
+    let replica = node.gossip().replica();
+    let (clock, state) = (replica.clock_digest(), replica.digest());
+    ReplicaSummary { position: replica.position(), clock, state, keys: replica.len() }
+}

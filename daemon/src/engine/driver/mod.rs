@@ -1,0 +1,493 @@
+//! The one task that owns the node. It passes inputs in, drains the outputs, and sleeps until the next input or deadline.
+//!
+//! The order matters after a stall: the node first learns how long it didn't run, then gets the queued frames, and only then
+//! do its timers fire. Otherwise a laptop that wakes up would suspect all members.
+
+mod budgets;
+mod connections;
+mod disks;
+
+pub(super) use connections::Connections;
+pub(super) use disks::Disks;
+
+use super::authorizer::Authorizer;
+use super::gauges::Gauges;
+use super::{Command, StopMode, StopReason};
+use crate::events::Reporter;
+use crate::events::history::Recorder;
+use crate::net::transport::NetEvent;
+use crate::store::members::MembersWriter;
+use chinwag_base::limits::TASK_STUCK_MS;
+use chinwag_base::{Core, Generation, Lane, Moment, Notice, RequestId};
+use chinwag_gossip::Input as Gossip;
+use chinwag_membership::Input as Membership;
+use chinwag_node::{Input, Node, Output, Reply};
+use chinwag_os::clock::{self, Timer};
+use chinwag_os::{Progress, lock};
+use disks::DiskEvent;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
+const STALL_MIN: Duration = Duration::from_millis(100);
+/// Frames, and commands, that one turn handles at most.
+const BATCH_MAX: usize = 256;
+/// A turn's time slice for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes are exempt.
+const FRAME_SLICE: Duration = Duration::from_micros(100);
+/// Time for the node to announce its shutdown to its peers.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval of [`Driver::housekeeping`].
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The node and its surroundings, as [`Engine::start`](super::Engine::start) has set them up.
+pub(super) struct Parts {
+    pub(super) node: Node,
+    pub(super) connections: Connections,
+    pub(super) disks: Disks,
+    /// `None` outside an overlay.
+    pub(super) members: Option<MembersWriter>,
+    pub(super) authorizer: Authorizer,
+    pub(super) commands: mpsc::Receiver<Command>,
+    pub(super) reporter: Reporter,
+    pub(super) recorder: Recorder,
+    pub(super) gauges: Arc<Mutex<Gauges>>,
+    pub(super) progress: Progress,
+}
+
+/// Drives the node until it is asked to stop or fails. Then closes the network and the stores.
+pub(super) async fn run(parts: Parts) -> StopReason {
+    let Parts {
+        node,
+        connections,
+        disks,
+        members,
+        authorizer,
+        commands,
+        reporter,
+        recorder,
+        gauges,
+        progress,
+    } = parts;
+    let (clients, last_request, was_stalled, frames_ended, exit) = Default::default();
+    let mut driver = Driver {
+        node,
+        connections,
+        disks,
+        members,
+        authorizer,
+        commands,
+        reporter,
+        recorder,
+        gauges,
+        clients,
+        last_request,
+        was_stalled,
+        frames_ended,
+        exit,
+    };
+    let reason = driver.run(&progress).await;
+    driver.close().await;
+    reason
+}
+
+struct Driver {
+    node: Node,
+    connections: Connections,
+    disks: Disks,
+    members: Option<MembersWriter>,
+    authorizer: Authorizer,
+    commands: mpsc::Receiver<Command>,
+    reporter: Reporter,
+    recorder: Recorder,
+    gauges: Arc<Mutex<Gauges>>,
+    /// Clients that wait for a reply of the node.
+    clients: BTreeMap<RequestId, oneshot::Sender<Reply>>,
+    last_request: u64,
+    /// Whether this process has stalled since the last batch of frames.
+    was_stalled: bool,
+    /// The end of the last batch of frames.
+    frames_ended: Moment,
+    exit: Exit,
+}
+
+/// The reasons to stop that have come up.
+#[derive(Default)]
+struct Exit {
+    is_superseded: bool,
+    failure: Option<String>,
+    /// The requested shutdown, and the deadline for its goodbye.
+    requested: Option<(StopMode, Moment)>,
+    has_left: bool,
+    has_said_goodbye: bool,
+    outdated: Option<Generation>,
+}
+
+impl Exit {
+    /// The most urgent reason to stop now.
+    fn reason(&self, now: Moment) -> Option<StopReason> {
+        if self.is_superseded {
+            return Some(StopReason::Superseded);
+        }
+        if let Some(why) = &self.failure {
+            return Some(StopReason::Failed(why.clone()));
+        }
+        if self.has_said_goodbye || self.requested.is_some_and(|(_, deadline)| deadline <= now) {
+            let mode = self.requested.map(|(mode, _)| mode).unwrap_or_default();
+            return Some(StopReason::Requested(if self.has_left { StopMode::Leave } else { mode }));
+        }
+        self.outdated.filter(|_| self.requested.is_none()).map(StopReason::Outdated)
+    }
+}
+
+/// The cause of a wake-up. It holds `None` if its source has ended.
+enum Wakeup {
+    Network(Option<NetEvent>),
+    Disk(Option<DiskEvent>),
+    Members(Option<Result<u64, String>>),
+    Command(Option<Command>),
+    Deadline,
+}
+
+impl Driver {
+    async fn run(&mut self, progress: &Progress) -> StopReason {
+        let mut next_housekeeping = clock::now();
+        let mut turn_began = clock::now();
+        let mut timer = Timer::new();
+        self.reporter.learn_names(self.node.membership());
+        loop {
+            let now = clock::now();
+            if now >= next_housekeeping {
+                progress.begin(TASK_STUCK_MS);
+                self.housekeeping(now).await;
+                next_housekeeping = now + HOUSEKEEPING_INTERVAL;
+            }
+            let deadlines = [
+                self.node.next_deadline(),
+                self.exit.requested.map(|(_, deadline)| deadline),
+                self.connections.resume_lanes(now),
+                self.reporter.next_deadline(),
+            ];
+            let turn_ended = clock::now();
+            self.report_stall(turn_ended.since(turn_began));
+            // A deadline that has already passed is a backlog of work, not a stall.
+            let deadline =
+                deadlines.into_iter().flatten().fold(next_housekeeping, Moment::min).max(turn_ended);
+
+            let wakeup = self.wait(timer.until(deadline)).await;
+            turn_began = clock::now();
+            self.report_stall(turn_began.since(deadline));
+            self.on_wakeup(wakeup);
+            let is_busy = self.handle_frames(turn_began);
+            self.frames_ended = clock::now();
+            self.handle_results_and_commands();
+            let now = clock::now();
+            if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
+                self.handle(now, Input::Tick);
+            }
+            self.reporter.track_replication(clock::wall, self.node.gossip());
+            self.reporter.flush(now, clock::wall, &self.node);
+            if self.exit.has_left {
+                self.begin_stop(StopMode::Leave);
+            }
+            if let Some(reason) = self.exit.reason(now) {
+                return reason;
+            }
+            if is_busy {
+                // The tasks that this turn has woken may be waiting for this thread.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Passes the wall clock to the node, samples it for the API, and does the other periodic work.
+    async fn housekeeping(&mut self, now: Moment) {
+        self.handle(now, Input::Wall(clock::wall()));
+        self.update_gauges(now);
+        self.recorder.sample(now, clock::wall(), &self.node);
+        self.reporter.check_silence(now, clock::wall(), &self.node);
+        self.cancel_abandoned(now);
+        self.advertise(now);
+        self.disks.store_if_due(now, &mut self.node).await;
+    }
+
+    fn update_gauges(&mut self, now: Moment) {
+        let stuck = self.node.gossip().stuck().map(|(peer, lasted)| (self.reporter.name(&peer), lasted));
+        let is_partial = !self.node.membership().knows_all_members();
+        let mut gauges = lock(&self.gauges);
+        gauges.sample(now);
+        gauges.stuck_peers = stuck.collect();
+        gauges.members_partial_since = is_partial.then_some(gauges.members_partial_since.unwrap_or(now));
+    }
+
+    /// Cancels the requests of clients that have disconnected.
+    fn cancel_abandoned(&mut self, now: Moment) {
+        let closed = self.clients.iter().filter(|(_, reply)| reply.is_closed()).map(|(request, _)| *request);
+        for request in closed.collect::<Vec<_>>() {
+            self.clients.remove(&request);
+            self.handle(now, Input::Cancel { request });
+        }
+    }
+
+    /// Updates the addresses in our member record.
+    fn advertise(&mut self, now: Moment) {
+        let addresses = self.connections.advertised_addresses(now, self.node.membership());
+        self.handle(now, Membership::Addresses(addresses));
+    }
+
+    fn report_stall(&mut self, lasted: Duration) {
+        if lasted >= STALL_MIN {
+            self.was_stalled = true;
+            self.handle(clock::now(), Membership::Stalled { lasted });
+        }
+    }
+
+    async fn wait(&mut self, deadline: impl Future<Output = ()>) -> Wakeup {
+        let members = async {
+            match &mut self.members {
+                Some(writer) => writer.next_result().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            // Rare, and first, so that a flood of frames can't delay it.
+            result = members => Wakeup::Members(result),
+            event = self.connections.next() => Wakeup::Network(event),
+            event = self.disks.next() => Wakeup::Disk(event),
+            command = self.commands.recv() => Wakeup::Command(command),
+            () = deadline => Wakeup::Deadline,
+        }
+    }
+
+    fn on_wakeup(&mut self, wakeup: Wakeup) {
+        match wakeup {
+            Wakeup::Network(Some(event)) => self.on_network_event(event),
+            Wakeup::Network(None) => self.exit.failure = Some("the network task has stopped".into()),
+            Wakeup::Disk(Some(event)) => self.on_disk_event(event),
+            Wakeup::Members(Some(Ok(serial))) => {
+                lock(&self.gauges).members_fault = None;
+                self.handle(clock::now(), Membership::Stored { serial });
+            }
+            Wakeup::Members(Some(Err(why))) => lock(&self.gauges).members_fault = Some(why),
+            Wakeup::Disk(None) | Wakeup::Members(None) => {
+                self.exit.failure = Some("the storage thread panicked".into());
+            }
+            Wakeup::Command(Some(command)) => self.on_command(command),
+            // The engine has been dropped.
+            Wakeup::Command(None) => self.begin_stop(StopMode::Stop),
+            Wakeup::Deadline => {}
+        }
+    }
+
+    /// Handles a batch of queued frames. Returns whether more may be queued.
+    fn handle_frames(&mut self, began: Moment) -> bool {
+        let slice = if std::mem::take(&mut self.was_stalled) {
+            STALL_MIN
+        } else {
+            // Many waiting clients make the rest of a turn long, and their replies depend on these frames.
+            began.since(self.frames_ended).min(FRAME_SLICE * self.clients.len() as u32)
+        };
+        let until = began + slice.clamp(FRAME_SLICE, STALL_MIN / 2);
+        for _ in 0..BATCH_MAX {
+            let Some(event) = self.connections.try_next() else { return false };
+            let is_data = matches!(event, NetEvent::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
+            self.on_network_event(event);
+            if is_data && clock::now() >= until {
+                break;
+            }
+        }
+        true
+    }
+
+    fn handle_results_and_commands(&mut self) {
+        while let Some(event) = self.disks.try_next() {
+            self.on_disk_event(event);
+        }
+        for _ in 0..BATCH_MAX {
+            let Ok(command) = self.commands.try_recv() else { return };
+            self.on_command(command);
+        }
+    }
+
+    fn on_network_event(&mut self, event: NetEvent) {
+        let now = clock::now();
+        if let NetEvent::Frame { peer, lane, bytes } = event {
+            lock(&self.gauges).in_bytes += bytes.len() as u64;
+            let before = self.node.gossip().fruitless();
+            self.handle(now, Input::Frame { from: peer, lane, bytes });
+            return self.connections.charge(peer, lane, now, self.node.gossip().fruitless() > before);
+        }
+        let affects_addresses = matches!(
+            event,
+            NetEvent::Connected { .. }
+                | NetEvent::Rerouted { .. }
+                | NetEvent::AddressObserved { .. }
+                | NetEvent::Listening(_)
+        );
+        for input in self.connections.on_event(now, event, &self.reporter) {
+            self.handle(now, input);
+        }
+        if affects_addresses {
+            self.advertise(now);
+        }
+    }
+
+    fn on_disk_event(&mut self, event: DiskEvent) {
+        let now = clock::now();
+        match self.disks.on_event(now, event, &self.node) {
+            Ok(Some(input)) => self.handle(now, input),
+            Ok(None) => {}
+            Err(why) => self.exit.failure = Some(why),
+        }
+    }
+
+    fn on_command(&mut self, command: Command) {
+        let now = clock::now();
+        match command {
+            Command::Recover(gossip, damage) => {
+                damage.into_iter().for_each(|event| self.reporter.emit(event));
+                self.node.recover(now, clock::wall(), *gossip);
+                self.disks.on_recovered(now, &self.node);
+                self.drain();
+            }
+            Command::Call(input, client) => {
+                self.last_request += 1;
+                let request = RequestId(self.last_request);
+                self.clients.insert(request, client);
+                self.handle(now, input(request));
+            }
+            Command::Input(input) => self.handle(now, input),
+            Command::Snapshot(client) => self.disks.request_snapshot(client),
+            Command::Compact(client) => {
+                self.disks.request_compaction(client);
+                self.handle(now, Gossip::WriteDown);
+            }
+            Command::Query(query) => query(&self.node, &self.reporter, now),
+            Command::Stop(mode) => self.begin_stop(mode),
+        }
+    }
+
+    /// Makes the node say goodbye to its peers. Only the first call counts.
+    fn begin_stop(&mut self, mode: StopMode) {
+        if self.exit.requested.is_none() {
+            let now = clock::now();
+            self.exit.requested = Some((mode, now + GOODBYE_TIMEOUT));
+            self.handle(now, Membership::Stop);
+        }
+    }
+
+    async fn close(mut self) {
+        self.reporter.close(clock::now(), clock::wall(), &self.node);
+        self.connections.close().await;
+        if let Some(members) = self.members {
+            members.close().await;
+        }
+        self.disks.close(self.node).await;
+    }
+
+    /// Passes an input to the node and drains its outputs, as [`Core`] requires.
+    fn handle(&mut self, now: Moment, input: impl Into<Input>) {
+        self.node.handle(now, input.into());
+        self.drain();
+    }
+
+    fn drain(&mut self) {
+        while let Some(output) = self.node.poll_output() {
+            if let Some(input) = self.perform(output) {
+                self.node.handle(clock::now(), input);
+            }
+        }
+        self.disks.start_compactions(&self.node);
+    }
+
+    /// Carries out an output. Returns the input that reports its result, if that is known at once.
+    fn perform(&mut self, output: Output) -> Option<Input> {
+        match output {
+            Output::Send { to, lane, slot, bytes } => return self.connections.send(to, lane, slot, bytes),
+            Output::Dial { peer, addresses } => return self.connections.dial(peer, addresses),
+            Output::DialThrough { peer, relays } => {
+                if let Some(network) = self.connections.network() {
+                    network.dial_through(peer, relays);
+                }
+            }
+            Output::Close { peer } => {
+                if let Some(network) = self.connections.network() {
+                    network.close(peer);
+                }
+            }
+            Output::Persist { batch, first, rows, replaced } => {
+                self.disks.state().commit(batch, first, rows, replaced);
+            }
+            Output::Checkpoint { checkpoint, cut } => self.disks.state().checkpoint(checkpoint, cut),
+            Output::Store { serial, members } => {
+                self.reporter.learn_names(self.node.membership());
+                match &self.members {
+                    Some(writer) => writer.store(serial, members),
+                    None => return Some(Membership::Stored { serial }.into()),
+                }
+            }
+            Output::Enrol(notices) => {
+                let roll = self.node.membership().roll();
+                let evicts = |notice: &Arc<Notice>| {
+                    matches!(**notice, Notice::Eviction(_))
+                        && !notice.is_leave()
+                        && roll.eviction(&notice.node()).is_some()
+                };
+                // The evicted node may have an invite.
+                let ends_invites = notices.iter().any(evicts);
+                self.authorizer.follow(roll.clone());
+                if ends_invites {
+                    self.disks.state().end_invites();
+                    self.connections.renew_invite_file();
+                }
+            }
+            Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
+            Output::LoadBlob { load, id } => self.disks.records().load(load, id),
+            Output::Reply { request, reply } => {
+                // Even if the client has disconnected: the leave has taken effect.
+                self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
+                if let Some(client) = self.clients.remove(&request) {
+                    let _ = client.send(reply);
+                }
+            }
+            Output::Event(event) => self.on_node_event(&event),
+            Output::Departed => self.exit.has_said_goodbye = true,
+        }
+        None
+    }
+
+    fn on_node_event(&mut self, event: &chinwag_node::Event) {
+        use chinwag_gossip::{Abandoned, Event as Gossip};
+        use chinwag_membership::Event as Membership;
+        use chinwag_node::Event;
+        match event {
+            Event::Gossip(Gossip::ExchangeDone { peer, .. }) => {
+                let mut gauges = lock(&self.gauges);
+                gauges.rounds += 1;
+                gauges.stuck_exchanges.remove(peer);
+            }
+            Event::Gossip(Gossip::ExchangeAbandoned { peer, why: Abandoned::Timeout }) => {
+                *lock(&self.gauges).stuck_exchanges.entry(*peer).or_default() += 1;
+            }
+            Event::Gossip(Gossip::Forked { dot }) => {
+                let author = dot.replica.node;
+                if self.node.membership().member(clock::now(), &author).is_some() {
+                    lock(&self.gauges).forked.insert(author);
+                }
+            }
+            Event::Membership(Membership::Outdated { generation }) => {
+                self.exit.outdated = self.exit.outdated.max(Some(*generation));
+            }
+            Event::Membership(Membership::Conflict { .. }) => self.exit.is_superseded = true,
+            Event::Membership(Membership::Alive { id, name, .. } | Membership::Stopped { id, name }) => {
+                self.reporter.learn_name(*id, name);
+            }
+            _ => {}
+        }
+        let wall = clock::wall();
+        self.recorder.on_event(wall, event);
+        self.reporter.on_event(clock::now(), wall, event, &self.node);
+    }
+}

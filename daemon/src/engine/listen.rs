@@ -1,0 +1,122 @@
+//! Chooses the listen addresses, and starts the transport and the Kademlia gateway on them.
+
+use super::authorizer::Authorizer;
+use crate::config::{Config, Listen, PORT};
+use crate::events::EventSink;
+use crate::net::kad::{self, BlobStore};
+use crate::net::transport::{self, Network, NetworkConfig, NetworkError};
+use crate::store::data_dir::DataDir;
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::address::Transport;
+use chinwag_base::{Address, Keypair};
+use chinwag_crdt::Verifier;
+use chinwag_os::clock;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+/// Opens the Kademlia gateway, if `--open` is set.
+pub(super) async fn start_gateway(
+    data_dir: &DataDir,
+    config: &Config,
+    blobs: Arc<dyn BlobStore>,
+    events: EventSink,
+) -> Result<Option<kad::KadGateway>, Failure> {
+    if config.open.is_empty() {
+        return Ok(None);
+    }
+    let keypair = data_dir.gateway_keypair(clock::entropy)?;
+    let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
+    kad::KadGateway::open(&keypair, &listen, blobs, events).await.map(Some)
+}
+
+pub(super) async fn start_transport(
+    data_dir: &DataDir,
+    config: &Config,
+    keypair: &Keypair,
+    authorizer: &Authorizer,
+    blobs: Arc<dyn BlobStore>,
+    verifier: &Verifier,
+) -> Result<(Network, transport::Inbox), Failure> {
+    let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
+        // The port of last time, so that the addresses which others remember stay true; else the usual one; else any.
+        let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
+        ports.dedup();
+        ports.into_iter().map(everywhere).collect()
+    } else {
+        vec![config.listen.iter().flat_map(|wish| transports(*wish)).collect()]
+    };
+    let mut failure = None;
+    for listen in wishes {
+        let network = NetworkConfig {
+            keypair: keypair.clone(),
+            listen,
+            admission: Arc::new(authorizer.clone()),
+            blobs: blobs.clone(),
+            verifier: verifier.clone(),
+            relays: config.relay,
+        };
+        match transport::start(network).await {
+            Ok(started) => return Ok(started),
+            Err(NetworkError::Listen { source, .. })
+                if config.listen.is_empty() && source.kind() == std::io::ErrorKind::AddrInUse =>
+            {
+                failure =
+                    Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
+            }
+            Err(error) => return Err(listen_failure(config, error)),
+        }
+    }
+    Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
+}
+
+/// The addresses to bind for one wish: TCP and QUIC on one port number, or one of them.
+pub(super) fn transports(listen: Listen) -> Vec<Address> {
+    match listen {
+        Listen::Both(mut socket) => {
+            if socket.port() == 0 {
+                socket.set_port(transport::free_port(socket.ip()).unwrap_or(0));
+            }
+            vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
+        }
+        Listen::One(address) => vec![address],
+        Listen::Port(port) => everywhere(port),
+    }
+}
+
+/// Every interface, one port number for all. Port 0 becomes one that is free now.
+fn everywhere(port: u16) -> Vec<Address> {
+    let port = if port == 0 { transport::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
+    let both = |ip: IpAddr| transports(Listen::Both(SocketAddr::new(ip, port)));
+    let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
+    if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+        addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));
+    }
+    addresses
+}
+
+/// The error for an address that cannot be bound. Names the daemon that has the port, if there is one.
+fn listen_failure(config: &Config, error: NetworkError) -> Failure {
+    let NetworkError::Listen { address, source } = error else {
+        return Failure::new(Kind::Internal, error.to_string());
+    };
+    let port = address.socket.port();
+    if source.kind() != std::io::ErrorKind::AddrInUse {
+        return Failure::new(Kind::Taken, format!("cannot listen on {address}"))
+            .because(source.to_string())
+            .hint("use another address: --listen IP:PORT");
+    }
+    let listing = config.runtime_dir.as_ref().and_then(|dir| Runtime::at(dir).list().ok());
+    let holder = listing
+        .into_iter()
+        .flat_map(|l| l.live)
+        .find(|entry| {
+            entry.addresses.iter().any(|a| a.socket.port() == port && a.transport == address.transport)
+        })
+        .map_or_else(
+            || "another program".to_owned(),
+            |entry| format!("chinwagd \"{}\" (pid {})", entry.name, entry.pid),
+        );
+    Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
+        .hint("leave --listen out: the daemon then chooses a free port")
+}

@@ -1,0 +1,101 @@
+//! Builds the node from the content of the data directory, and reports damage in it.
+
+use crate::config::{Config, ProfileName};
+use crate::events::{LogEvent, Reporter};
+use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::members;
+use crate::store::state::BadRow;
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Generation, Grant, Keypair, Name, NodeId};
+use chinwag_crdt::Verifier;
+use chinwag_gossip::Gossip;
+use chinwag_membership::StoredMembers;
+use chinwag_node::Node;
+use chinwag_os::clock;
+
+/// Reads the members file, or creates it at the first start in an overlay.
+pub(super) fn stored_members(
+    data_dir: &DataDir,
+    credentials: &Credentials,
+    reporter: &Reporter,
+) -> Result<StoredMembers, Failure> {
+    let path = data_dir.members_path();
+    if let Some(members) = members::read(&path, credentials.overlay())? {
+        return Ok(members);
+    }
+    let is_lost = !path.exists() && data_dir.last_port().is_some();
+    if is_lost {
+        let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
+        let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
+        reporter.emit(row.with("why", why));
+    }
+    let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
+    members::write(&path, credentials.overlay(), &members).map_err(|e| {
+        Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
+    })?;
+    Ok(members)
+}
+
+pub(super) fn no_thread(error: std::io::Error) -> Failure {
+    Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
+}
+
+/// One event for each run of rows with the same damage: a lost journal has thousands.
+pub(super) fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
+    bad_rows.chunk_by(BadRow::eq).map(|same| {
+        let row = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
+        row.with("rows", same.len()).with("why", same[0].why.as_str())
+    })
+}
+
+pub(super) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
+    credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
+        let failure =
+            Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", credentials.name));
+        failure.because(e.to_string()).hint(
+            "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
+        )
+    })
+}
+
+pub(super) fn build_node(
+    config: &Config,
+    keypair: &Keypair,
+    grant: Grant,
+    name: &Name,
+    generation: Generation,
+    recovered: chinwag_node::Recovered,
+    verifier: Verifier,
+) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
+    let mut membership = chinwag_membership::Config::new(grant.overlay());
+    membership.profile = match config.profile {
+        ProfileName::Fast => chinwag_membership::Profile::Fast,
+        ProfileName::Lan => chinwag_membership::Profile::Lan,
+        ProfileName::Wan => chinwag_membership::Profile::Wan,
+    };
+    let me = chinwag_node::Identity {
+        keypair: keypair.clone(),
+        grant,
+        name: name.clone(),
+        generation,
+        addresses: Vec::new(),
+        tags: config.tags.clone(),
+    };
+    Node::without_state(
+        chinwag_node::Config {
+            membership,
+            gossip: chinwag_gossip::Config {
+                log_bytes_max: config.history_max,
+                checkpoint_rows: config.checkpoint_every,
+                ..chinwag_gossip::Config::default()
+            },
+            dht: chinwag_dht::Config::default(),
+            verifier,
+        },
+        me,
+        recovered,
+        rand::random(),
+        clock::now(),
+    )
+}
