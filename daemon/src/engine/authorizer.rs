@@ -17,7 +17,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
 
-/// Admission to the overlay that this daemon belongs to. Clones share the roll.
+/// Decides which peers may connect. Clones share the access list.
 #[derive(Clone)]
 pub(crate) struct Authorizer {
     keypair: Keypair,
@@ -25,7 +25,7 @@ pub(crate) struct Authorizer {
     grant: Grant,
     roll: Arc<Mutex<Roll>>,
     storage: Storage,
-    log: EventSink,
+    events: EventSink,
 }
 
 impl Authorizer {
@@ -34,23 +34,23 @@ impl Authorizer {
         grant: Grant,
         notices: &[Arc<Notice>],
         storage: Storage,
-        log: EventSink,
+        events: EventSink,
     ) -> Self {
         let roll = Arc::new(Mutex::new(Roll::recovered(grant.overlay(), notices)));
-        Authorizer { keypair, grant, roll, storage, log }
+        Authorizer { keypair, grant, roll, storage, events }
     }
 
-    /// Decides by this roll from now on.
-    pub(crate) fn follow(&self, roll: Roll) {
+    /// Replaces the access list.
+    pub(crate) fn update(&self, roll: Roll) {
         *lock(&self.roll) = roll;
     }
 
-    /// Whether this node, whose papers these are, is still a member. See [`check_member`].
+    /// Checks that this node is still a member. See [`check_member`].
     pub(crate) fn check_member(&self, credentials: &Credentials) -> Result<(), Failure> {
         check_member(&lock(&self.roll), credentials, self.now())
     }
 
-    /// A copy of the roll.
+    /// A copy of the access list.
     pub(crate) fn roll(&self) -> Roll {
         lock(&self.roll).clone()
     }
@@ -69,10 +69,10 @@ impl Authorizer {
     }
 }
 
-/// Whether the node with these papers is a member at `now`.
+/// Checks that the node with these credentials is a member at `now`.
 ///
 /// # Errors
-/// Why it is not. The last hint is the way back.
+/// `not_member`, with the reason. The last hint explains how to rejoin.
 fn check_member(roll: &Roll, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
     let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
@@ -93,8 +93,8 @@ fn check_member(roll: &Roll, credentials: &Credentials, now: WallTime) -> Result
     })
 }
 
-/// Why the node of a data directory is no longer a member, by its members file. It needs no daemon. `None` also if a file can't be
-/// read: a start and `chinwag doctor` report that.
+/// The reason why the node of a data directory is no longer a member, according to its members file. It needs no daemon.
+/// Also `None` if a file is unreadable, which a start and `chinwag doctor` report.
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
@@ -114,8 +114,8 @@ impl Admission for Authorizer {
         clock::wall()
     }
 
-    fn eviction(&self, shown: &Grant) -> Option<Box<Eviction>> {
-        lock(&self.roll).grant(shown).err().cloned().map(Box::new)
+    fn eviction(&self, presented: &Grant) -> Option<Box<Eviction>> {
+        lock(&self.roll).grant(presented).err().cloned().map(Box::new)
     }
 
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
@@ -132,20 +132,20 @@ impl Admission for Authorizer {
             Proof::Invite(proof) => proof,
         };
         let authorizer = self.clone();
-        let shown = Shown { proof, joiner: peer, inviter: self.keypair.id() };
+        let presented = Shown { proof, joiner: peer, inviter: self.keypair.id() };
         async move {
             if lock(&authorizer.roll).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a
             // second key use it.
-            let redeemed = authorizer.storage.redeem(shown, authorizer.now()).await.map_err(|why| {
-                authorizer.log.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why));
+            let redeemed = authorizer.storage.redeem(presented, authorizer.now()).await.map_err(|why| {
+                authorizer.events.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why));
                 RefusalReason::Busy
             })?;
             match redeemed {
                 Redeemed::Admitted(Offer { role, for_ms }, end, proof) => {
-                    // From the invite's end on: a guest that redeems it again gains nothing.
+                    // The grant's term counts from the invite's expiry, so redeeming it again doesn't extend it.
                     let until = for_ms.map(|ms| end.plus_ms(ms));
                     let grant = authorizer.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
                     Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))

@@ -7,28 +7,28 @@ use chinwag_base::{Digest, Generation, Moment, RequestId};
 use chinwag_node::{Input, Node, Reply};
 use tokio::sync::oneshot;
 
-/// What clients ask of the driver.
+/// A command to the driver.
 pub(crate) enum Command {
-    /// Give the node its replicated state, and log these rows about damage in it.
+    /// Give the node its replicated state, and log these events about damage in it.
     Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),
     /// Pass a request to the node, and send back its reply.
-    Call(Ask, oneshot::Sender<Reply>),
+    Call(BuildInput, oneshot::Sender<Reply>),
     /// Pass an input without a reply to the node.
     Input(Input),
-    /// Look at the node. The closure runs on the driver's task and must be quick.
+    /// Run a closure on the driver's task. It must be quick.
     Query(Query),
-    /// Show the store as of a commit, and what the node holds at the same commit.
+    /// Return a snapshot of the store, and a summary of the replica at the same commit.
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
-    /// Write the state down, and give back the room that its file does not need.
+    /// Write a checkpoint, and compact the store's file.
     Compact(oneshot::Sender<Result<Compacted, String>>),
-    /// Stop.
+    /// Say goodbye to the peers, and stop.
     Stop(StopMode),
 }
 
-/// The input for a client's request, which gets this id.
-pub(crate) type Ask = Box<dyn FnOnce(RequestId) -> Input + Send>;
+/// Builds the input for a request, given its id.
+pub(crate) type BuildInput = Box<dyn FnOnce(RequestId) -> Input + Send>;
 
-/// What the node holds of the replicated state, at one commit.
+/// The in-memory replica at one commit, for comparison with the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReplicaSummary {
     pub(crate) position: u64,
@@ -37,10 +37,10 @@ pub(crate) struct ReplicaSummary {
     pub(crate) keys: usize,
 }
 
-/// A look at the node, on the driver's task.
+/// A read of the node, which runs on the driver's task.
 pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
 
-/// How a daemon is asked to end. It says goodbye in each case, so that its peers know at once.
+/// The kind of a requested shutdown. In each case the daemon notifies its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StopMode {
     /// It stays a member. The others see it as stopped, and keep the writes that it misses.
@@ -52,23 +52,23 @@ pub enum StopMode {
     Leave,
 }
 
-/// Why the driver stopped.
+/// The reason why an engine or a daemon has stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StopReason {
-    /// It was asked to end, and has.
+    /// A client, a signal or the embedding program has asked for it.
     Requested(StopMode),
     /// A newer process has this node's key.
     Superseded,
-    /// It cannot go on.
+    /// A fatal error.
     Failed(String),
     /// Peers remember this higher generation of the node, and ignore it until it restarts above.
     Outdated(Generation),
 }
 
-/// Why a request had no answer.
+/// The reason why a request got no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EngineError {
-    /// Too many requests wait.
+    /// The driver's queue is full.
     Busy,
     /// The node is stopping.
     Stopping,

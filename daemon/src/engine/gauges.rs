@@ -1,32 +1,31 @@
-//! Traffic and faults, for the API.
+//! Counters and current conditions that the driver records for the API.
 
 use crate::net::transport::Path;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Traffic, connections and storage faults, for the API.
+/// Traffic, connections and storage faults. The driver writes them, and readers take a copy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Gauges {
     pub(crate) rounds: u64,
     pub(crate) in_bytes: u64,
     pub(crate) out_bytes: u64,
-    /// Why the last write failed, until one succeeds.
+    /// The error of the last write, until one succeeds.
     pub(crate) storage_fault: Option<String>,
-    /// When cells of a peer were last refused because the values that they replace could not be saved, and why.
+    /// The time and error of the last state transfer that was refused because the replaced values couldn't be saved.
     pub(crate) transfer_fault: Option<(Moment, String)>,
-    /// Why the last batch of records failed, until one succeeds.
+    /// The error of the last write of DHT records, until one succeeds.
     pub(crate) records_fault: Option<String>,
-    /// Since when the member list has been incomplete, if it is.
+    /// The time since which the member list has been incomplete.
     pub(crate) members_partial_since: Option<Moment>,
-    /// Why the members could not be stored, until they are.
+    /// The error of the last write of the member list, until one succeeds.
     pub(crate) members_fault: Option<String>,
     /// Per second over the last few seconds: rounds, bytes in, bytes out.
     pub(crate) rates: Option<[f64; 3]>,
-    /// How each connected peer is connected.
+    /// The path of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
-    /// Exchanges of state that timed out since the last complete one, by peer. Only members have exchanges, so it is
-    /// bounded as they are.
+    /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
     /// Names of the connected members whose difference makes no progress, each with the time since the last progress.
     pub(crate) stuck_peers: Vec<(String, Duration)>,
@@ -35,7 +34,7 @@ pub(crate) struct Gauges {
     samples: Vec<(Moment, [u64; 3])>,
 }
 
-/// Samples that rates are taken over.
+/// The number of samples over which rates are computed.
 const SAMPLES: usize = 6;
 
 impl Gauges {

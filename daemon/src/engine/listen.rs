@@ -26,7 +26,7 @@ pub(super) async fn start_gateway(
         return Ok(None);
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
-    let listen: Vec<Address> = config.open.iter().flat_map(|wish| transports(*wish)).collect();
+    let listen: Vec<Address> = config.open.iter().flat_map(|listen| transports(*listen)).collect();
     kad::KadGateway::open(&keypair, &listen, blobs, events).await.map(Some)
 }
 
@@ -38,16 +38,17 @@ pub(super) async fn start_transport(
     blobs: Arc<dyn BlobStore>,
     verifier: &Verifier,
 ) -> Result<(Network, transport::Inbox), Failure> {
-    let wishes: Vec<Vec<Address>> = if config.listen.is_empty() {
-        // The port of last time, so that the addresses which others remember stay true; else the usual one; else any.
+    let candidates: Vec<Vec<Address>> = if config.listen.is_empty() {
+        // Prefer the previous port, so that the addresses which other members have stored stay valid; then the default;
+        // then any.
         let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
-        ports.into_iter().map(everywhere).collect()
+        ports.into_iter().map(all_interfaces).collect()
     } else {
-        vec![config.listen.iter().flat_map(|wish| transports(*wish)).collect()]
+        vec![config.listen.iter().flat_map(|listen| transports(*listen)).collect()]
     };
     let mut failure = None;
-    for listen in wishes {
+    for listen in candidates {
         let network = NetworkConfig {
             keypair: keypair.clone(),
             listen,
@@ -70,7 +71,7 @@ pub(super) async fn start_transport(
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
 }
 
-/// The addresses to bind for one wish: TCP and QUIC on one port number, or one of them.
+/// The addresses to bind for one `--listen`: TCP and QUIC on the same port, or one of them.
 pub(super) fn transports(listen: Listen) -> Vec<Address> {
     match listen {
         Listen::Both(mut socket) => {
@@ -80,12 +81,12 @@ pub(super) fn transports(listen: Listen) -> Vec<Address> {
             vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
         }
         Listen::One(address) => vec![address],
-        Listen::Port(port) => everywhere(port),
+        Listen::Port(port) => all_interfaces(port),
     }
 }
 
-/// Every interface, one port number for all. Port 0 becomes one that is free now.
-fn everywhere(port: u16) -> Vec<Address> {
+/// TCP and QUIC on all interfaces, on one port. Port 0 selects a free one.
+fn all_interfaces(port: u16) -> Vec<Address> {
     let port = if port == 0 { transport::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
     let both = |ip: IpAddr| transports(Listen::Both(SocketAddr::new(ip, port)));
     let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());

@@ -52,48 +52,41 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How often the node is asked whether its roll is durable.
-const STORED_POLL: Duration = Duration::from_millis(2);
+/// The interval at which the node is asked whether its access list is durable.
+const STORED_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A member to dial first, and its addresses.
 pub(crate) type Seed = (NodeId, Vec<Address>);
 
-/// A running node.
+/// The handle of a running node. Dropping it stops the node.
 pub(crate) struct Engine {
-    /// The key.
     keypair: Keypair,
-    /// The overlay's papers; `None` for a node on its own.
     credentials: Option<Credentials>,
-    /// Its admission decisions, and the roll behind them.
     authorizer: Authorizer,
-    /// This process life.
     generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
-    /// How the driver's task gets on.
-    driving: Progress,
+    driver_progress: Progress,
     network: Option<Network>,
-    /// What the other members' clocks said.
     clocks: PeerClocks,
     storage: Storage,
     records: RecordStorage,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
-    /// The threads that write and read the disk.
+    /// The storage threads.
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// The Kademlia gateway, with `--open`.
     kad_gateway: Option<kad::KadGateway>,
 }
 
 impl Engine {
-    /// Opens the store, binds the listeners and starts the driver. The node is a member from then on. Returns when it has
-    /// its replicated state too, so no client sees it without.
+    /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in membership.
+    /// Returns once the replicated state is loaded, so that no client sees an empty one.
     pub(crate) async fn start(
         data_dir: &DataDir,
         config: &Config,
         name: &Name,
         seed: Option<Seed>,
-        log: EventSink,
+        events: EventSink,
         history: History,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
@@ -106,32 +99,33 @@ impl Engine {
         let missing = crate::store::missing::at_start(data_dir, credentials.is_some() && seed.is_none());
         let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
-        let held = records::open(&data_dir.records_path())?;
+        let record_store = records::open(&data_dir.records_path())?;
 
-        let mut reporter = Reporter::new(keypair.id(), name.clone(), log.clone(), config.log_private);
+        let mut reporter = Reporter::new(keypair.id(), name.clone(), events.clone(), config.log_private);
         let members = match &credentials {
             Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,
             None => StoredMembers::default(),
         };
         for (path, why) in missing {
-            let row = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
-            reporter.emit(row.with("why", why));
+            let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
+            reporter.emit(event.with("why", why));
         }
-        for row in quarantined(&held.bad_rows) {
-            reporter.emit(row);
+        for event in quarantined(&record_store.bad_rows) {
+            reporter.emit(event);
         }
 
         let (report, stored) = mpsc::unbounded_channel();
         let (storage, jobs) = Storage::new(report);
         let (report, records_stored) = mpsc::unbounded_channel();
-        let (records, record_threads) = RecordStorage::start(held.store, report).map_err(no_thread)?;
+        let (records, record_threads) =
+            RecordStorage::start(record_store.store, report).map_err(no_thread)?;
         let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
         // Without an overlay, a node is its own root and the only member.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
-            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), log.clone()).await?,
+            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), events.clone()).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
@@ -141,8 +135,13 @@ impl Engine {
             }
         };
         let verifier = Verifier::default();
-        let authorizer =
-            Authorizer::new(keypair.clone(), grant.clone(), &members.notices, storage.clone(), log.clone());
+        let authorizer = Authorizer::new(
+            keypair.clone(),
+            grant.clone(),
+            &members.notices,
+            storage.clone(),
+            events.clone(),
+        );
         let network = match &credentials {
             Some(_) => Some(
                 listen::start_transport(data_dir, config, &keypair, &authorizer, blobs, &verifier).await?,
@@ -154,7 +153,7 @@ impl Engine {
         let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
         let (node, build) = {
             let state = chinwag_gossip::Recovered::default();
-            let recovered = chinwag_node::Recovered { state, members, records: held.records, ages };
+            let recovered = chinwag_node::Recovered { state, members, records: record_store.records, ages };
             recovery::build_node(config, &keypair, grant, name, generation, recovered, verifier)
         };
         reporter.start(clock::now(), node.membership());
@@ -162,10 +161,10 @@ impl Engine {
         let announced = config.announce.iter().flat_map(|at| listen::transports(*at)).collect();
         let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
-        let mapper = maps_ports.then(|| Mapper::start(external_addresses.clone(), log));
+        let mapper = maps_ports.then(|| Mapper::start(external_addresses.clone(), events));
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
-        let driving = Progress::default();
+        let driver_progress = Progress::default();
         let parts = Parts {
             node,
             connections: Connections::new(
@@ -189,12 +188,12 @@ impl Engine {
             reporter,
             recorder: Recorder::new(history, clock::now()),
             gauges: gauges.clone(),
-            progress: driving.clone(),
+            progress: driver_progress.clone(),
         };
-        let (tell, stopped) = watch::channel(None);
+        let (report_stop, stopped) = watch::channel(None);
         tokio::spawn(async move {
-            let how = driver::run(parts).await;
-            let _ = tell.send(Some(how));
+            let reason = driver::run(parts).await;
+            let _ = report_stop.send(Some(reason));
         });
         let engine = Engine {
             keypair,
@@ -203,7 +202,7 @@ impl Engine {
             generation,
             gauges,
             external_addresses,
-            driving,
+            driver_progress,
             network,
             clocks,
             storage,
@@ -235,9 +234,9 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
-        let rows = quarantined(&bad_rows).collect();
+        let damage = quarantined(&bad_rows).collect();
         // A driver that has stopped meanwhile reports that itself.
-        let _ = self.commands.send(Command::Recover(gossip, rows)).await;
+        let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())
     }
 
@@ -285,38 +284,38 @@ impl Engine {
         self.kad_gateway.as_ref()
     }
 
-    /// Passes a request to the node, and waits for its reply.
+    /// Passes a request to the node, and waits for its reply. `build_input` gets the request's id.
     pub(crate) async fn call<I: Into<Input>>(
         &self,
-        ask: impl FnOnce(RequestId) -> I + Send + 'static,
+        build_input: impl FnOnce(RequestId) -> I + Send + 'static,
     ) -> Result<Reply, EngineError> {
-        self.request(|reply| Command::Call(Box::new(move |request| ask(request).into()), reply)).await
+        self.request(|reply| Command::Call(Box::new(move |request| build_input(request).into()), reply)).await
     }
 
-    /// Sends a command of the driver that has an answer, and waits for it.
+    /// Sends a command that has a reply channel, and waits for the reply.
     pub(crate) async fn request<T>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command,
     ) -> Result<T, EngineError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         self.send(command(reply))?;
-        answer.await.map_err(|_| EngineError::Stopping)
+        receiver.await.map_err(|_| EngineError::Stopping)
     }
 
-    /// Looks at the node. `look` runs on the driver's task: it must be quick.
+    /// Reads from the node. `query` runs on the driver's task, so it must be quick.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Node, &Reporter, Moment) -> T + Send + 'static,
+        query: impl FnOnce(&Node, &Reporter, Moment) -> T + Send + 'static,
     ) -> Result<T, EngineError> {
         self.request(|reply| {
             Command::Query(Box::new(move |node, reporter, now| {
-                let _ = reply.send(look(node, reporter, now));
+                let _ = reply.send(query(node, reporter, now));
             }))
         })
         .await
     }
 
-    /// Stores an invite. Its secret may be given away afterwards.
+    /// Stores an invite durably, after which its secret may be handed out. Returns false if too many are open.
     pub(crate) async fn add_invite(
         &self,
         secret: Secret,
@@ -328,27 +327,27 @@ impl Engine {
         self.storage.add_invite(secret, invite, clock::wall()).await
     }
 
-    /// Waits until the roll is durable, and the invites have ended that an eviction in it ends.
+    /// Waits until the access list is durable, and the invites that an eviction revokes are deleted.
     ///
     /// # Errors
-    /// Why the disk refuses. The write is retried.
+    /// The disk's error. The write is retried.
     pub(crate) async fn store_roll(&self) -> Result<(), String> {
         let is_stored = || self.query(|node, _, _| node.membership().is_stored());
         while !is_stored().await.map_err(|why| Failure::from(why).message)? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
                 return Err(why);
             }
-            tokio::time::sleep(STORED_POLL).await;
+            tokio::time::sleep(STORED_POLL_INTERVAL).await;
         }
         self.storage.flush_invites().await
     }
 
-    /// Walks to a blob by Kademlia.
+    /// Looks a blob up by Kademlia.
     pub(crate) async fn find_blob(&self, hash: BlobHash) -> Option<Vec<u8>> {
         self.network.as_ref()?.find_blob(hash).await
     }
 
-    /// Cuts off these members, and no others.
+    /// Simulates a partition from exactly these members.
     pub(crate) fn cut(&self, members: BTreeSet<NodeId>) {
         if let Some(network) = &self.network {
             network.cut(members);
@@ -357,7 +356,7 @@ impl Engine {
 
     /// Dials a peer at these addresses.
     pub(crate) fn seed(&self, peer: NodeId, addresses: Vec<Address>) {
-        // A full queue: discovery comes again in a few seconds.
+        // If the queue is full, discovery retries in a few seconds.
         let _ = self.send(Command::Input(chinwag_membership::Input::Seed { peer, addresses }.into()));
     }
 
@@ -366,15 +365,15 @@ impl Engine {
         lock(&self.external_addresses).clone()
     }
 
-    /// Traffic and faults, as they are now.
+    /// A copy of the current traffic counters and faults.
     pub(crate) fn gauges(&self) -> Gauges {
         lock(&self.gauges).clone()
     }
 
-    /// Whether this node still belongs to its overlay.
+    /// Checks that this node still belongs to its overlay.
     ///
     /// # Errors
-    /// If it is evicted, has left, or is a guest whose time is over. Its writes would reach no other member.
+    /// `not_member` if it is evicted, has left, or its grant has expired. Its writes would reach no other member.
     pub(crate) fn check_member(&self) -> Result<(), Failure> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         self.authorizer.check_member(credentials)
@@ -404,7 +403,7 @@ impl Engine {
     fn driver_stuck(&self) -> Option<Problem> {
         Problem::if_stuck(
             ProblemKind::Node,
-            &self.driving,
+            &self.driver_progress,
             "the task that owns the node has not run",
             RESTART,
         )
@@ -419,19 +418,19 @@ impl Engine {
             .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART)))
     }
 
-    /// Ends the node and returns when the store is closed.
-    pub(crate) async fn stop(&self, ending: StopMode) -> StopReason {
+    /// Stops the node, and returns when the stores are closed.
+    pub(crate) async fn stop(&self, mode: StopMode) -> StopReason {
         if let Some(gateway) = &self.kad_gateway {
             gateway.close().await;
         }
-        let _ = self.commands.send(Command::Stop(ending)).await;
-        let how = self.stopped().await;
+        let _ = self.commands.send(Command::Stop(mode)).await;
+        let reason = self.stopped().await;
         // The driver has done so already, unless it panicked.
         self.storage.close();
         self.records.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
         let _ = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|t| drop(t.join()))).await;
-        how
+        reason
     }
 
     /// Whether the node has stopped.
@@ -448,7 +447,7 @@ impl Engine {
         }
     }
 
-    /// Sends a command of the driver that has no answer.
+    /// Queues a command without waiting.
     pub(crate) fn send(&self, command: Command) -> Result<(), EngineError> {
         self.commands.try_send(command).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => EngineError::Busy,

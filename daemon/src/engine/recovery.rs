@@ -27,8 +27,8 @@ pub(super) fn stored_members(
     let is_lost = !path.exists() && data_dir.last_port().is_some();
     if is_lost {
         let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
-        let row = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
-        reporter.emit(row.with("why", why));
+        let event = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
+        reporter.emit(event.with("why", why));
     }
     let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
     members::write(&path, credentials.overlay(), &members).map_err(|e| {
@@ -44,8 +44,8 @@ pub(super) fn no_thread(error: std::io::Error) -> Failure {
 /// One event for each run of rows with the same damage: a lost journal has thousands.
 pub(super) fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
     bad_rows.chunk_by(BadRow::eq).map(|same| {
-        let row = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
-        row.with("rows", same.len()).with("why", same[0].why.as_str())
+        let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
+        event.with("rows", same.len()).with("why", same[0].why.as_str())
     })
 }
 

@@ -9,7 +9,8 @@ use serde_json::{Map, Value};
 /// Members that one field lists. The field `others` has the number of the rest.
 const NAMED_MAX: usize = 8;
 
-/// One event of the log. Durations are milliseconds, in fields whose names end in `_ms`: see [`line`](crate::events::log::line).
+/// An event with a level, a stable name and fields. Durations are milliseconds, in fields whose names end in `_ms`: see
+/// [`line`](super::log::line).
 #[derive(Debug)]
 pub(crate) struct LogEvent {
     level: Level,

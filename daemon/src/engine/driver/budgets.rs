@@ -17,9 +17,9 @@ type Source = (NodeId, Lane);
 
 #[derive(Debug, Default)]
 pub(crate) struct Budgets {
-    /// When each bucket is full again.
+    /// The time at which each bucket is full again.
     full_at: BTreeMap<Source, Moment>,
-    /// Until when each empty bucket stays empty.
+    /// The time at which each empty bucket has tokens again.
     empty_until: BTreeMap<Source, Moment>,
 }
 
@@ -35,12 +35,12 @@ impl Budgets {
         debt.is_some()
     }
 
-    /// When [`Self::pop_refilled`] returns the next lane.
+    /// The time at which [`Self::pop_refilled`] returns the next lane.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.empty_until.values().min().copied()
     }
 
-    /// A lane whose bucket is no longer empty.
+    /// Removes and returns a paused lane whose bucket has tokens again.
     pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<Source> {
         let source = *self.empty_until.iter().find(|(_, until)| **until <= now)?.0;
         self.empty_until.remove(&source);
@@ -56,7 +56,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_flood_gets_its_burst_and_then_its_share() {
+    fn a_flooding_lane_gets_its_burst_and_then_its_refill_rate() {
         let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
         while now < Moment::from_millis(100_000) {
             (now, answers) = (now + MS, answers + 1);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_this_process_does_not_empty_a_bucket() {
+    fn a_local_stall_does_not_empty_a_bucket() {
         assert!(!Budgets::default().charge(PEER, Moment::ZERO, Duration::from_secs(3_600)));
     }
 }

@@ -437,7 +437,7 @@ impl Driver {
                 };
                 // The evicted node may have an invite.
                 let ends_invites = notices.iter().any(evicts);
-                self.authorizer.follow(roll.clone());
+                self.authorizer.update(roll.clone());
                 if ends_invites {
                     self.disks.state().end_invites();
                     self.connections.renew_invite_file();
