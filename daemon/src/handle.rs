@@ -52,10 +52,10 @@ impl Daemon {
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
         if let Some(path) = &config.invite_to {
-            unattended::clear(path)?;
+            unattended::clear_invite_file(path)?;
         }
         if let Some(overlay) = &config.init {
-            unattended::found(&data_dir, overlay)?;
+            unattended::init_overlay(&data_dir, overlay)?;
         }
         let seed = match &config.join {
             Some(join) => ops::join::join_at_startup(&data_dir, join, &events).await?,

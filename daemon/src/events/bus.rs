@@ -6,6 +6,7 @@
 //! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects with a position
 //! resumes after it if the ring still has that part, and otherwise starts over.
 
+use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
@@ -26,7 +27,7 @@ pub(crate) fn encode<T: Schema>(name: &str, data: &T, id: Option<&Position>) -> 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EncodedEvent {
     subject: Arc<str>,
-    frame: axum::body::Bytes,
+    frame: Bytes,
 }
 
 impl EncodedEvent {
@@ -46,12 +47,12 @@ impl EncodedEvent {
     }
 
     /// The complete server-sent event. It shares the ring's memory.
-    pub(crate) fn frame(&self) -> axum::body::Bytes {
+    pub(crate) fn frame(&self) -> Bytes {
         self.frame.clone()
     }
 
     /// The server-sent event of a change, without its position.
-    pub(crate) fn frame_without_position(&self) -> axum::body::Bytes {
+    pub(crate) fn frame_without_position(&self) -> Bytes {
         match from_json::<Change>(self.json().as_bytes()) {
             Ok(change) => encode(CHANGE, &Change { position: None, ..change }, None).into(),
             Err(_) => self.frame(),

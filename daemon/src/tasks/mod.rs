@@ -32,7 +32,7 @@ pub(crate) fn spawn_all(state: &Arc<State>) -> Vec<JoinHandle<()>> {
         tasks.push(tokio::spawn(snapshots::take_daily(state.clone())));
     }
     if let Some(path) = config.invite_to.clone() {
-        tasks.push(tokio::spawn(unattended::keep_invite(state.clone(), path)));
+        tasks.push(tokio::spawn(unattended::maintain_invite_file(state.clone(), path)));
     }
     if let Some(join) = config.join.clone() {
         tasks.push(tokio::spawn(unattended::follow_invite(state.clone(), join)));

@@ -1,8 +1,8 @@
-//! Overlays that form without commands: for containers, and machines that are set up by a script.
+//! Unattended setup of an overlay, for containers and scripted machines.
 //!
-//! One daemon founds the overlay (`--init`) and keeps a valid invite in a file (`--invite-to`). The others wait for that file
-//! (`--join @FILE`) and keep reading it, because an invite has the present addresses of its maker: when all members have
-//! other addresses after a restart, the file is the only place where they find each other.
+//! One daemon founds the overlay (`--init`) and maintains a valid invite in a file (`--invite-to`). The others wait for
+//! that file (`--join @FILE`) and keep polling it, because an invite has the inviter's current addresses. If all members
+//! restart with new addresses, they find each other only through the file.
 
 use crate::config::{Config, JoinBy, parse_invite};
 use crate::engine::Engine;
@@ -28,28 +28,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// How long an invite in a file is valid. A copy of the file admits for so long and no longer.
-const INVITE_LIFE: Duration = Duration::from_secs(3_600);
-/// An invite is replaced at half its life, so that each reader has at least the other half.
-const RENEW_EVERY: Duration = Duration::from_secs(1_800);
-/// The pause after an invite could not be made or written.
-const RETRY_EVERY: Duration = Duration::from_secs(5);
-/// Addresses change one by one; the invite is written once they are stable.
-const SETTLE: Duration = Duration::from_millis(200);
-/// How often a file with an invite is read again.
-const FOLLOW_EVERY: Duration = Duration::from_secs(5);
-/// How long the inviter may take to answer at one of its addresses.
-const FIND_WITHIN: Duration = Duration::from_secs(5);
-/// The longest pause between two searches for an inviter that does not answer.
-const FIND_EVERY_MAX: Duration = Duration::from_secs(300);
+/// The lifetime of an invite in a file, which limits the use of a leaked copy.
+const INVITE_TTL: Duration = Duration::from_secs(3_600);
+/// Half of [`INVITE_TTL`], so that each reader has at least the other half.
+const RENEW_INTERVAL: Duration = Duration::from_secs(1_800);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Addresses change one by one, so the invite is written this long after a change.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Time for the inviter to answer at one of its addresses.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest interval between attempts to reach the inviter.
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// Keeps a supervisor that restarts the daemon from undoing `chinwag leave`: `--join @FILE` would join again, and `--init` would
-/// found a second overlay of the same name. A daemon that leaves on every TERM is meant to join on every start.
+/// Prevents a service manager's restart from undoing `chinwag leave`: `--join @FILE` would join again, and `--init` would
+/// found a second overlay of the same name. With `--leave-on-terminate`, joining at each start is intended.
 ///
 /// # Errors
-/// A usage error, after which a service is not restarted, if the home has left its overlay and one of these flags is set.
+/// A usage error, after which a service is not restarted, if the node has left its overlay and one of these flags is set.
 pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
-    let undone = match (&config.init, &config.join) {
+    let why = match (&config.init, &config.join) {
         (Some(name), _) => format!("--init would found a new overlay that is also named {name}"),
         (_, Some(JoinBy::File(path))) if !config.leave_on_terminate => {
             format!("--join would join again by the invite in {}", path.display())
@@ -58,27 +56,27 @@ pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), 
     };
     let (None, Some(archive)) = (data_dir.credentials()?, data_dir.find_archive()) else { return Ok(()) };
     Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
-        .because(undone)
+        .because(why)
         .hint(format!("if that is meant, move {} out of the data directory", archive.display())))
 }
 
-/// Founds the overlay `name`, unless this home belongs to it already.
+/// Founds the overlay `name`, unless the node already belongs to it.
 ///
 /// # Errors
-/// If the home belongs to another overlay, or the disk refuses.
-pub(crate) fn found(data_dir: &DataDir, name: &OverlayName) -> Result<(), Failure> {
+/// If the node belongs to another overlay, or a write fails.
+pub(crate) fn init_overlay(data_dir: &DataDir, name: &OverlayName) -> Result<(), Failure> {
     match data_dir.credentials()? {
-        None => data_dir.init_overlay(name.clone(), true, clock::entropy).map(|_| ()),
+        None => data_dir.found(name.clone(), true, clock::entropy).map(|_| ()),
         Some(credentials) if credentials.name == *name => Ok(()),
         Some(credentials) => Err(has_overlay(&credentials)),
     }
 }
 
-/// Removes the invite of an earlier process life: its addresses may be out of date.
+/// Removes the invite of an earlier run, whose addresses may be out of date.
 ///
 /// # Errors
-/// If the directory does not exist, the path is not that of a regular file, or the file cannot be removed.
-pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
+/// If the directory doesn't exist, the path is not a regular file, or the file can't be removed.
+pub(crate) fn clear_invite_file(path: &Path) -> Result<(), Failure> {
     let refused = |why: String| {
         Failure::new(Kind::Permission, format!("cannot keep an invite in {}", path.display())).because(why)
     };
@@ -87,7 +85,7 @@ pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
         return Err(refused(format!("there is no directory {}", dir.display()))
             .hint(format!("mkdir -m 700 {}", dir.display())));
     }
-    // A rename replaces the file again and again, which would destroy a link or a device such as /dev/stdout.
+    // Each renewal renames over the path, which would destroy a symlink or a device such as /dev/stdout.
     if fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file()) {
         return Err(refused("it is not a regular file".into()));
     }
@@ -97,84 +95,83 @@ pub(crate) fn clear(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Keeps a valid invite in the file, as long as the daemon runs.
-pub(crate) async fn keep_invite(daemon: Arc<State>, path: PathBuf) {
-    let mut addresses = daemon.watch_addresses();
-    let mut told = None;
+/// Renews the invite in the file periodically, and when the addresses change. Never returns.
+pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
+    let mut addresses = state.watch_addresses();
+    let mut last_error = None;
     loop {
         addresses.mark_unchanged();
-        let renewed = renew(&daemon, &path).await;
-        let patience = if renewed.is_ok() { RENEW_EVERY } else { RETRY_EVERY };
+        let renewed = renew(&state, &path).await;
+        let wait = if renewed.is_ok() { RENEW_INTERVAL } else { RETRY_INTERVAL };
         match &renewed {
-            Ok(()) => daemon.reported().clear(ProblemKind::Invite),
-            Err(failure) => daemon.reported().report(Problem::new(
+            Ok(()) => state.reported().clear(ProblemKind::Invite),
+            Err(failure) => state.reported().report(Problem::new(
                 ProblemKind::Invite,
                 format!("there is no valid invite in {}: {}", path.display(), failure.message),
                 failure.tries.first().map_or("see `invite.unwritten` in the daemon's log", String::as_str),
             )),
         }
         let why = renewed.err().map(|failure| failure.to_string());
-        if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            daemon.events().emit(
+        if let Some(why) = why.as_ref().filter(|why| last_error.as_ref() != Some(*why)) {
+            state.events().emit(
                 LogEvent::new(Level::Warn, "invite.unwritten")
                     .with("file", path.display().to_string())
                     .with("why", why.as_str()),
             );
         }
-        told = why;
-        if timeout(patience, addresses.changed()).await.is_ok() {
-            sleep(SETTLE).await;
+        last_error = why;
+        if timeout(wait, addresses.changed()).await.is_ok() {
+            sleep(DEBOUNCE).await;
         }
     }
 }
 
-async fn renew(daemon: &Arc<State>, path: &Path) -> Result<(), Failure> {
-    let invite = invite::create(daemon, INVITE_USES_MAX, INVITE_LIFE, Offer::MEMBER).await?;
+async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
+    let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Offer::MEMBER).await?;
     replace(path, format!("{invite}\n").as_bytes()).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })
 }
 
-/// Shows a member the way to the maker of the invite that it was started with, as long as the daemon runs. An invite in a file
-/// may be replaced at any time.
-pub(crate) async fn follow_invite(daemon: Arc<State>, join: JoinBy) {
+/// Keeps dialling the inviter of `--join`, and follows changes of the invite's file. Never returns.
+pub(crate) async fn follow_invite(state: Arc<State>, join: JoinBy) {
     let mut follower = Follower::new(join);
     loop {
-        if let Ok(engine) = daemon.engine().await {
-            follower.look(&engine, daemon.reported(), daemon.events()).await;
+        if let Ok(engine) = state.engine().await {
+            follower.poll(&engine, state.reported(), state.events()).await;
         }
-        sleep(FOLLOW_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 struct Follower {
     join: JoinBy,
-    /// What the file had when it was last read.
+    /// The file's content at the last read.
     text: String,
-    /// The invite in it, if this daemon can use it.
+    /// The invite in `text`, if it is to our overlay.
     invite: Option<Invite>,
     inviter: Option<NodeId>,
-    /// When the inviter is looked for again, and how long after that.
-    again: Instant,
-    pause: Duration,
+    /// The time of the next attempt to identify the inviter.
+    next_attempt: Instant,
+    backoff: Duration,
 }
 
 impl Follower {
     fn new(join: JoinBy) -> Self {
-        let (again, pause) = (Instant::now(), FOLLOW_EVERY);
-        Follower { join, text: String::new(), invite: None, inviter: None, again, pause }
+        let (next_attempt, backoff) = (Instant::now(), POLL_INTERVAL);
+        Follower { join, text: String::new(), invite: None, inviter: None, next_attempt, backoff }
     }
 
-    async fn look(&mut self, engine: &Engine, problems: &Problems, log: &EventSink) {
+    async fn poll(&mut self, engine: &Engine, problems: &Problems, events: &EventSink) {
         let Some(credentials) = engine.credentials() else { return };
-        if let Some(text) = self.changed() {
-            (self.again, self.pause, self.inviter) = (Instant::now(), FOLLOW_EVERY, None);
-            let usable = usable(&text, credentials);
+        if let Some(text) = self.read_if_changed() {
+            (self.next_attempt, self.backoff, self.inviter) = (Instant::now(), POLL_INTERVAL, None);
+            let usable = parse_usable(&text, credentials);
             match &usable {
                 Ok(_) => problems.clear(ProblemKind::Join),
                 Err(failure) => {
                     let (invite, why) = (self.source(), failure.to_string());
-                    log.emit(
+                    events.emit(
                         LogEvent::new(Level::Warn, "invite.ignored")
                             .with("invite", invite.as_str())
                             .with("why", why),
@@ -187,9 +184,10 @@ impl Follower {
             (self.text, self.invite) = (text, usable.ok());
         }
         let Some(invite) = &self.invite else { return };
-        if self.inviter.is_none() && Instant::now() >= self.again {
-            self.inviter = identify(engine.keypair(), &invite.addresses, FIND_WITHIN).await.ok();
-            (self.again, self.pause) = (Instant::now() + self.pause, (2 * self.pause).min(FIND_EVERY_MAX));
+        if self.inviter.is_none() && Instant::now() >= self.next_attempt {
+            self.inviter = identify(engine.keypair(), &invite.addresses, IDENTIFY_TIMEOUT).await.ok();
+            (self.next_attempt, self.backoff) =
+                (Instant::now() + self.backoff, (2 * self.backoff).min(BACKOFF_MAX));
         }
         if let Some(inviter) = self.inviter.filter(|inviter| *inviter != engine.id()) {
             // Membership dials it, unless it is connected.
@@ -197,14 +195,14 @@ impl Follower {
         }
     }
 
-    /// The text with the invite, if it has changed. A file that is gone, or is still being written, has not.
-    fn changed(&self) -> Option<String> {
+    /// The invite's text, if it has changed. A missing or partly written file counts as unchanged.
+    fn read_if_changed(&self) -> Option<String> {
         let text = match &self.join {
             JoinBy::Invite(invite) => format!("{invite}\n"),
             JoinBy::File(path) => text_file::read(path).ok()?,
         };
-        let is_whole = text.ends_with('\n') || parse_invite(&text).is_ok();
-        (is_whole && text != self.text).then_some(text)
+        let is_complete = text.ends_with('\n') || parse_invite(&text).is_ok();
+        (is_complete && text != self.text).then_some(text)
     }
 
     fn source(&self) -> String {
@@ -215,8 +213,8 @@ impl Follower {
     }
 }
 
-/// The invite in `text`, if a member with these papers can use it.
-fn usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure> {
+/// Parses an invite, and checks that it is to the overlay of `credentials`.
+fn parse_usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure> {
     let invite = parse_invite(text)?;
     if invite.is_to(credentials.overlay()) {
         return Ok(invite);
@@ -239,24 +237,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_not_replaced_by_an_invite() {
+    fn a_symlink_is_refused_as_the_invite_file() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("stdout");
         std::os::unix::fs::symlink("/proc/self/fd/1", &link).unwrap();
-        assert_eq!(clear(&link).unwrap_err().because, ["it is not a regular file"]);
+        assert_eq!(clear_invite_file(&link).unwrap_err().because, ["it is not a regular file"]);
         assert!(link.is_symlink());
     }
 
     #[test]
-    fn an_overlay_is_founded_once() {
+    fn init_founds_the_overlay_only_on_the_first_start() {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path()).unwrap();
         let (name, other) = ("home".parse().unwrap(), "other".parse().unwrap());
-        found(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &name).unwrap();
         let credentials = data_dir.credentials().unwrap().unwrap();
-        found(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &name).unwrap();
         assert_eq!(data_dir.credentials().unwrap(), Some(credentials), "the second start changes nothing");
-        let refused = found(&data_dir, &other).unwrap_err();
+        let refused = init_overlay(&data_dir, &other).unwrap_err();
         assert_eq!(refused.kind, Kind::HasOverlay);
     }
 
@@ -273,25 +271,25 @@ mod tests {
             || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&data_dir, config).is_ok());
         assert_eq!(starts(), [true; 4]);
 
-        found(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &name).unwrap();
         data_dir.archive(data_dir.identity().unwrap().unwrap().id()).unwrap();
         assert_eq!(starts(), [true, false, false, true]);
-        found(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &name).unwrap();
         assert_eq!(starts(), [true; 4], "it is a member again");
     }
 
     #[test]
-    fn a_place_for_an_invite_is_checked_before_it_is_needed() {
+    fn the_invite_path_is_validated_and_cleared_at_startup() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("invite");
-        clear(&path).unwrap();
+        clear_invite_file(&path).unwrap();
         fs::write(&path, "old\n").unwrap();
-        clear(&path).unwrap();
+        clear_invite_file(&path).unwrap();
         assert!(!path.exists());
-        let refused = clear(&dir.path().join("missing/invite")).unwrap_err();
+        let refused = clear_invite_file(&dir.path().join("missing/invite")).unwrap_err();
         assert!(refused.to_string().contains("there is no directory"), "{refused}");
         fs::create_dir(&path).unwrap();
-        assert!(clear(&path).is_err(), "a directory is no file");
-        clear(Path::new("an-invite-that-is-missing")).expect("the working directory is there");
+        assert!(clear_invite_file(&path).is_err(), "a directory is no file");
+        clear_invite_file(Path::new("an-invite-that-is-missing")).expect("the working directory is there");
     }
 }
