@@ -32,8 +32,6 @@ const EVENTS: &[&str] = &[
     "member.expired",
     "member.name_conflict",
 ];
-/// How often dropped events are logged at most.
-const DROPS_TOLD_EVERY: Duration = Duration::from_secs(1);
 /// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings that would
 /// misconfigure a daemon which the command starts.
 const NOT_INHERITED: [&str; 7] = [
@@ -55,7 +53,6 @@ pub(crate) async fn run(command: String, name: String, mut subscription: Subscri
     let events = &events;
     let (queue, queued) = mpsc::channel(HOOK_QUEUE_MAX);
     let receive = async move {
-        let (mut unsaid, mut output): (u64, Option<Instant>) = (0, None);
         while let Some(event) = subscription.next().await {
             let dropped = match event {
                 Ok(event) if EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
@@ -63,10 +60,8 @@ pub(crate) async fn run(command: String, name: String, mut subscription: Subscri
                 // Some of the missed ones may have been about members.
                 Err(Missed(missed)) => missed,
             };
-            unsaid += dropped;
-            if unsaid > 0 && output.is_none_or(|output| output.elapsed() >= DROPS_TOLD_EVERY) {
-                events.emit(LogEvent::new(Level::Warn, "hook.dropped").with("dropped", unsaid));
-                (unsaid, output) = (0, Some(Instant::now()));
+            if dropped > 0 {
+                events.emit(LogEvent::new(Level::Warn, "hook.dropped").with_suppressed(dropped - 1));
             }
         }
     };
