@@ -2,14 +2,14 @@
 
 use crate::config::Config;
 use crate::engine::health::{Problem, ProblemKind};
-use crate::engine::{State, StopMode, StopReason};
+use crate::engine::{State, StopMode, StopReason, Supervisor};
 use crate::events::bus::{EventBus, Subscription};
 use crate::events::{EventSink, LogEvent};
 use crate::http;
 use crate::ops;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state::Offer;
-use crate::tasks::{self, hook, unattended};
+use crate::tasks::{self, unattended};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
@@ -21,27 +21,26 @@ use chinwag_crdt::{Op, Read};
 use chinwag_gossip::{Wait, Written};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
 /// Time for the hand-over on TERM. With the confirmation it stays within the ten seconds after which Docker kills a container.
 const TERM_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A daemon to be started.
+/// The entry point: see [`Daemon::start`].
 #[derive(Debug)]
 pub struct Daemon;
 
 /// A running daemon. Dropping it stops the daemon as [`Handle::stop`] does, but without waiting for it.
 pub struct Handle {
     state: Arc<State>,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Supervisor,
 }
 
 impl Daemon {
-    /// Starts a daemon: takes its home's lock and a name, joins the overlay that it was told to join, opens the
-    /// store, binds the listeners and serves the API.
+    /// Starts a daemon: locks its data directory, claims a name, founds or joins the configured overlay, opens the stores,
+    /// binds the sockets and serves the API.
     ///
     /// # Errors
-    /// Whatever stands in the way, told for people. Nothing is left running.
+    /// The first step that fails. Nothing is left running.
     pub async fn start(config: Config) -> Result<Handle, Failure> {
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
@@ -62,20 +61,19 @@ impl Daemon {
             None => None,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state = State::start(config, data_dir, claim, events.clone(), seed).await?;
-        let listener = match socket.as_deref().map(http::bind).transpose() {
+        let state = State::start(config, data_dir, claim, events, seed).await?;
+        let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
             Err(failure) => {
                 state.engine().await?.stop(StopMode::Stop).await;
                 return Err(failure);
             }
         };
-        let mut tasks = tasks::spawn_all(&state);
-        if let Some(listener) = listener {
-            tasks.push(tokio::spawn(http::serve(state.clone(), listener)));
-        }
-        if let Some((command, subscription)) = hook {
-            tasks.push(tokio::spawn(hook::run(command, state.name().to_string(), subscription, events)));
+        let tasks = tasks::spawn_all(&state, hook);
+        if listener.is_some() {
+            // Without the API, no client could learn of its panic.
+            let state = state.clone();
+            tasks.spawn_restarting("api", move || http::serve(state.clone(), listener.take()));
         }
         Ok(Handle { state, tasks })
     }
@@ -311,10 +309,8 @@ impl Handle {
     }
 
     /// Ends the daemon. It fails only if the daemon has left its overlay and its data can't be archived.
-    pub(crate) async fn end(mut self, ending: StopMode) -> Result<(), Failure> {
-        for task in std::mem::take(&mut self.tasks) {
-            task.abort();
-        }
+    pub(crate) async fn end(self, ending: StopMode) -> Result<(), Failure> {
+        self.tasks.shutdown().await;
         // The API has ended, and closing the engine takes a moment.
         self.state.registration().withdraw();
         let engine = self.state.take_engine().await;
@@ -328,7 +324,7 @@ impl Handle {
         self.state.events().emit(LogEvent::new(Level::Info, "daemon.stopped"));
         self.state.events().save();
         let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
-        // An API connection that is still open keeps `state`, but neither the name nor the home.
+        // An API connection that is still open keeps `state`, but neither the name nor the data directory.
         self.state.registration().release();
         self.state.data_dir().release();
         archived
@@ -337,9 +333,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
+        self.tasks.abort();
     }
 }
 

@@ -7,6 +7,8 @@
 
 use super::State;
 use super::gauges::Gauges;
+use crate::events::{EventSink, LogEvent};
+use chinwag_api::event::Level;
 use chinwag_api::{Finding, human};
 use chinwag_base::Moment;
 use chinwag_os::{Progress, lock};
@@ -46,6 +48,7 @@ pub(crate) enum ProblemKind {
     Space,
     Storage,
     Sync,
+    Task,
 }
 
 impl ProblemKind {
@@ -68,6 +71,7 @@ impl ProblemKind {
             Self::Space => "space",
             Self::Storage => "storage",
             Self::Sync => "sync",
+            Self::Task => "task",
         }
     }
 }
@@ -130,21 +134,30 @@ impl From<Problem> for chinwag_api::Problem {
     }
 }
 
-/// The current problems that background tasks have reported, at most one of each kind.
+/// The current problems that background tasks have reported, at most one of each kind, and their panics.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
-    reported: Mutex<BTreeMap<ProblemKind, Problem>>,
+    inner: Mutex<Inner>,
     disk_probe: Progress,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    reported: BTreeMap<ProblemKind, Problem>,
+    /// By the task's name. They are never cleared.
+    panics: BTreeMap<&'static str, Problem>,
+    /// Whether the last health event was `daemon.unhealthy`.
+    is_logged_unhealthy: bool,
 }
 
 impl Problems {
     /// Adds a problem, or replaces the one of its kind.
     pub(crate) fn report(&self, problem: Problem) {
-        lock(&self.reported).insert(problem.kind, problem);
+        lock(&self.inner).reported.insert(problem.kind, problem);
     }
 
     pub(crate) fn clear(&self, kind: ProblemKind) {
-        lock(&self.reported).remove(&kind);
+        lock(&self.inner).reported.remove(&kind);
     }
 
     /// Reports `problem`, or clears `kind` if there is none.
@@ -152,6 +165,30 @@ impl Problems {
         match problem {
             Some(problem) => self.report(problem),
             None => self.clear(kind),
+        }
+    }
+
+    /// Adds the problem of a panicked task, and logs `daemon.unhealthy` at once: the task may be the one that logs changes.
+    pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
+        let problem =
+            Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART);
+        let (event, mut inner) = (unhealthy(std::slice::from_ref(&problem)), lock(&self.inner));
+        inner.panics.insert(task, problem);
+        inner.is_logged_unhealthy = true;
+        events.emit(event);
+    }
+
+    /// Logs `daemon.unhealthy` or `daemon.healthy` if that has changed. `all` is the result of [`State::problems`].
+    pub(crate) fn log_change(&self, all: &[Problem], events: &EventSink) {
+        let mut inner = lock(&self.inner);
+        // A task may have panicked since `all` was read.
+        let is_unhealthy = !all.is_empty() || !inner.panics.is_empty();
+        if std::mem::replace(&mut inner.is_logged_unhealthy, is_unhealthy) != is_unhealthy {
+            events.emit(if is_unhealthy {
+                unhealthy(all)
+            } else {
+                LogEvent::new(Level::Info, "daemon.healthy")
+            });
         }
     }
 
@@ -163,8 +200,14 @@ impl Problems {
     pub(super) fn list(&self) -> Vec<Problem> {
         let message = "the disk of the data directory has not answered";
         let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, CHECK_DISK);
-        disk.into_iter().chain(lock(&self.reported).values().cloned()).collect()
+        let inner = lock(&self.inner);
+        disk.into_iter().chain(inner.panics.values().chain(inner.reported.values()).cloned()).collect()
     }
+}
+
+fn unhealthy(problems: &[Problem]) -> LogEvent {
+    let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
+    LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
 }
 
 /// The problems as findings of `chinwag doctor`, without the kinds for which it has checks of its own.

@@ -1,5 +1,6 @@
 //! Chooses the listen addresses, and starts the transport and the Kademlia gateway on them.
 
+use super::Supervisor;
 use super::authorizer::Authorizer;
 use crate::config::{Config, Listen, PORT};
 use crate::events::EventSink;
@@ -21,13 +22,16 @@ pub(super) async fn start_gateway(
     config: &Config,
     blobs: Arc<dyn BlobStore>,
     events: EventSink,
+    tasks: &Supervisor,
 ) -> Result<Option<kad::KadGateway>, Failure> {
     if config.open.is_empty() {
         return Ok(None);
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = config.open.iter().flat_map(|listen| transports(*listen)).collect();
-    kad::KadGateway::open(&keypair, &listen, blobs, events).await.map(Some)
+    let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, events).await?;
+    tasks.spawn("kad-gateway", task);
+    Ok(Some(gateway))
 }
 
 pub(super) async fn start_transport(

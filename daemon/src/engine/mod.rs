@@ -13,19 +13,21 @@ mod listen;
 mod recovery;
 mod registration;
 mod state;
+mod supervisor;
 
 pub use command::StopMode;
 pub(crate) use command::{Command, EngineError, ReplicaSummary, StopReason, stopping};
 pub(crate) use state::{ExistingStore, State};
+pub(crate) use supervisor::Supervisor;
 
 use crate::config::Config;
-use crate::events::history::{History, Recorder};
-use crate::events::{EventSink, LogEvent, Reporter};
+use crate::events::history::Recorder;
+use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::{ExternalAddresses, Mapper};
 use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
-use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::data_dir::Credentials;
 use crate::store::dht::{self as records, RecordStorage};
 use crate::store::members::MembersWriter;
 use crate::store::state::{self as storage, Jobs, Offer, OpenInvite, Opened, Storage, Store};
@@ -35,7 +37,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
-use chinwag_base::{Address, Generation, Grant, Keypair, Moment, Name, NodeId, RequestId, Role, WallTime};
+use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::Verifier;
 use chinwag_dht::BlobHash;
 use chinwag_gossip::Gossip;
@@ -73,6 +75,8 @@ pub(crate) struct Engine {
     records: RecordStorage,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
+    /// The driver, the port mapper and the gateway.
+    tasks: Supervisor,
     /// The storage threads.
     threads: Mutex<Vec<JoinHandle<()>>>,
     kad_gateway: Option<kad::KadGateway>,
@@ -81,15 +85,14 @@ pub(crate) struct Engine {
 impl Engine {
     /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in membership.
     /// Returns once the replicated state is loaded, so that no client sees an empty one.
-    pub(crate) async fn start(
-        data_dir: &DataDir,
+    async fn start(
+        state: &State,
         config: &Config,
-        name: &Name,
         seed: Option<Seed>,
-        events: EventSink,
-        history: History,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
+        let (data_dir, name, events, tasks) =
+            (state.data_dir(), state.name(), state.events().clone(), state.new_supervisor());
         let keypair = data_dir.keypair(clock::entropy)?;
         let credentials = data_dir.credentials()?;
         if let Some(credentials) = &credentials {
@@ -125,7 +128,7 @@ impl Engine {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
-            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), events.clone()).await?,
+            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), events.clone(), &tasks).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
@@ -161,7 +164,11 @@ impl Engine {
         let announced = config.announce.iter().flat_map(|at| listen::transports(*at)).collect();
         let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
-        let mapper = maps_ports.then(|| Mapper::start(external_addresses.clone(), events));
+        let mapper = maps_ports.then(|| {
+            let (mapper, task) = Mapper::new(external_addresses.clone(), events);
+            tasks.spawn("port-mapper", task);
+            mapper
+        });
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driver_progress = Progress::default();
@@ -186,12 +193,12 @@ impl Engine {
             authorizer: authorizer.clone(),
             commands: queue,
             reporter,
-            recorder: Recorder::new(history, clock::now()),
+            recorder: Recorder::new(state.history().clone(), clock::now()),
             gauges: gauges.clone(),
             progress: driver_progress.clone(),
         };
         let (report_stop, stopped) = watch::channel(None);
-        tokio::spawn(async move {
+        tasks.spawn("driver", async move {
             let reason = driver::run(parts).await;
             let _ = report_stop.send(Some(reason));
         });
@@ -209,6 +216,7 @@ impl Engine {
             records,
             commands,
             stopped,
+            tasks,
             threads: Mutex::new(record_threads.into_iter().collect()),
             kad_gateway,
         };
@@ -397,7 +405,22 @@ impl Engine {
             Problem::if_stuck(Network, network.progress(), message, RESTART)
         });
         let faults = health::faults(&lock(&self.gauges), clock::now());
-        problems.into_iter().flatten().chain(faults).chain(self.driver_stuck()).chain(network).collect()
+        problems
+            .into_iter()
+            .flatten()
+            .chain(faults)
+            .chain(self.driver_stuck())
+            .chain(network)
+            .chain(self.dead_thread())
+            .collect()
+    }
+
+    /// The driver notices the end of a store only if all its threads end, and the DHT's store has two.
+    fn dead_thread(&self) -> Option<Problem> {
+        let threads = lock(&self.threads);
+        let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;
+        let message = format!("the thread `{}` panicked", dead.thread().name().unwrap_or_default());
+        Some(Problem::new(ProblemKind::Task, message, RESTART))
     }
 
     fn driver_stuck(&self) -> Option<Problem> {
@@ -425,6 +448,7 @@ impl Engine {
         }
         let _ = self.commands.send(Command::Stop(mode)).await;
         let reason = self.stopped().await;
+        self.tasks.shutdown().await;
         // The driver has done so already, unless it panicked.
         self.storage.close();
         self.records.close();
@@ -435,7 +459,8 @@ impl Engine {
 
     /// Whether the node has stopped.
     pub(crate) fn has_stopped(&self) -> bool {
-        self.stopped.borrow().is_some()
+        // The sender is dropped without a reason if the driver panics.
+        self.stopped.has_changed().is_err() || self.stopped.borrow().is_some()
     }
 
     /// Waits until the driver has stopped. The future doesn't keep the engine alive.

@@ -2,7 +2,7 @@
 
 use super::health::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
-use super::{Command, Engine, Seed, StopMode, StopReason, stopping};
+use super::{Command, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
 use crate::config::Config;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
@@ -46,7 +46,7 @@ pub(crate) struct State {
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
     lan: Mutex<MdnsStatus>,
-    reported: Problems,
+    reported: Arc<Problems>,
 }
 
 /// One lock for each operation that must not run twice at a time.
@@ -96,7 +96,7 @@ impl State {
             addresses: watch::Sender::default(),
             stop: watch::Sender::default(),
             lan: Mutex::default(),
-            reported: Problems::default(),
+            reported: Arc::default(),
         };
         state.engine = RwLock::new(Some(state.start_engine(seed).await?));
         state.started = clock::now();
@@ -149,6 +149,11 @@ impl State {
     /// The problems that background tasks report.
     pub(crate) fn reported(&self) -> &Problems {
         &self.reported
+    }
+
+    /// A new set of tasks, whose panics make this daemon unhealthy.
+    pub(crate) fn new_supervisor(&self) -> Supervisor {
+        Supervisor::new(self.reported.clone(), self.events.clone())
     }
 
     /// All current problems; empty if the daemon is healthy. It returns even while the disk or the node hangs.
@@ -270,11 +275,7 @@ impl State {
 
     async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
-        let (events, history, addresses) =
-            (self.events.clone(), self.history.clone(), self.addresses.clone());
-        Engine::start(&self.data_dir, &config, &self.name, seed, events, history, addresses)
-            .await
-            .map(Arc::new)
+        Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
     }
 
     /// Updates the daemon's entry in the runtime directory. A member has none until its addresses are known.

@@ -1,5 +1,7 @@
 //! Checks that an embedded daemon refuses the same requests through [`Handle`] and through HTTP.
 
+mod panics;
+
 use super::*;
 use crate::config::JoinBy;
 use chinwag_api::{DhtOp, Index, paths};

@@ -41,8 +41,12 @@ impl FromRef<Api> for Arc<State> {
 }
 
 /// Serves the API until the task is aborted. It binds a new socket whenever the old one is deleted, because a session's runtime
-/// directory disappears when its user logs out.
-pub(crate) async fn serve(state: Arc<State>, mut listener: LocalListener) {
+/// directory disappears when its user logs out. Without `listener`, as after a panic, it binds one first.
+pub(crate) async fn serve(state: Arc<State>, listener: Option<LocalListener>) {
+    let mut listener = match listener {
+        Some(listener) => listener,
+        None => socket::claim_again(&state).await,
+    };
     let router = router::router(Api {
         state: state.clone(),
         requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),

@@ -17,9 +17,12 @@ pub(super) async fn watch(state: Arc<State>) {
                 Err(failure) => return state.stop(StopReason::Failed(failure.to_string())),
             }
         }
-        // A restart has stopped the engine, and started the next one.
-        if state.engine().await.is_ok_and(|engine| !engine.has_stopped()) {
-            continue;
+        match state.engine().await {
+            // A restart has stopped the engine, and started the next one.
+            Ok(engine) if !engine.has_stopped() => continue,
+            Ok(_) => {}
+            // A restart has failed, and stops the daemon with its own error.
+            Err(_) => return,
         }
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
             // `Handle::stopped` reports a marker that couldn't be written.

@@ -3,9 +3,7 @@
 use crate::doctor::clocks;
 use crate::engine::State;
 use crate::engine::health::{FREE_SPACE, Problem, ProblemKind, health_tag};
-use crate::events::LogEvent;
 use crate::store::missing;
-use chinwag_api::event::Level;
 use chinwag_api::human;
 use chinwag_base::limits::{DISK_LOOK_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
@@ -19,7 +17,7 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks the disk, the data directory and the sockets, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
-    let (mut unbound_since, mut was_healthy) = (None, true);
+    let mut unbound_since = None;
     loop {
         check_free_space(&state).await;
         if let Ok(engine) = state.engine().await {
@@ -29,15 +27,7 @@ pub(super) async fn check(state: Arc<State>) {
                 check_sockets(&state, &mut unbound_since);
             }
         }
-        let problems = state.problems().await;
-        if problems.is_empty() != was_healthy {
-            was_healthy = problems.is_empty();
-            let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
-            state.events().emit(match was_healthy {
-                true => LogEvent::new(Level::Info, "daemon.healthy"),
-                false => LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; ")),
-            });
-        }
+        state.reported().log_change(&state.problems().await, state.events());
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -22,7 +22,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 /// Timeout for the encryption handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
@@ -33,7 +32,6 @@ pub(crate) struct KadGateway {
     refusals: Refusals,
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
-    task: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// State that the task updates and [`KadGateway::status`] reads.
@@ -58,7 +56,7 @@ struct Task {
 }
 
 impl KadGateway {
-    /// Binds all listeners. Clients can connect when it returns. `keypair` is the gateway's own, not the node's.
+    /// Binds all listeners. Clients can connect once the caller spawns the returned task. `keypair` is the gateway's own, not the node's.
     ///
     /// # Errors
     /// If an address is taken. Nothing is left running.
@@ -67,7 +65,7 @@ impl KadGateway {
         listen: &[Address],
         blobs: Arc<dyn BlobStore>,
         events: EventSink,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(Self, impl Future<Output = ()> + use<>), Failure> {
         let refusals = Refusals::new(events.clone());
         let mut swarm = swarm(keypair, ReadOnlyStore::for_external_clients(blobs, refusals.clone()))
             .map_err(|why| {
@@ -82,15 +80,14 @@ impl KadGateway {
         let shared = Arc::new(Shared { listening: Mutex::new(listening), established: AtomicUsize::new(0) });
         let (stop, stopped) = watch::channel(false);
         let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
-        let task = Mutex::new(Some(tokio::spawn(task.run(stopped))));
-        let gateway = KadGateway { me, refusals, shared, stop, task };
+        let gateway = KadGateway { me, refusals, shared, stop };
         let addresses = gateway.status().addresses.join(" ");
         events.emit(
             LogEvent::new(Level::Info, "gateway.opened")
                 .with("peer", me.to_base58())
                 .with("addresses", addresses),
         );
-        Ok(gateway)
+        Ok((gateway, task.run(stopped)))
     }
 
     /// The gateway's part of `GET /v1/status`.
@@ -108,10 +105,7 @@ impl KadGateway {
     /// Closes all connections and listeners.
     pub(crate) async fn close(&self) {
         self.stop.send_replace(true);
-        let task = lock(&self.task).take();
-        if let Some(task) = task {
-            let _ended = task.await;
-        }
+        self.stop.closed().await;
     }
 }
 

@@ -63,7 +63,9 @@ async fn open(blobs: Arc<MemoryBlobStore>) -> (KadGateway, EventSink) {
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
     let gateway = KadGateway::open(&key(1), &listen, blobs, events.clone()).await;
-    (gateway.unwrap_or_else(|failure| panic!("{failure}")), events)
+    let (gateway, task) = gateway.unwrap_or_else(|failure| panic!("{failure}"));
+    tokio::spawn(task);
+    (gateway, events)
 }
 
 /// An external client: libp2p over TCP, with Kademlia in client mode.
@@ -185,7 +187,7 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
     }
     assert_eq!(gateway.status().refused, [("read_only".to_owned(), 3)].into());
-    assert!(format!("{:?}", events.kept(Level::Warn)).contains("read-only"));
+    assert!(format!("{:?}", events.backlog(Level::Warn)).contains("read-only"));
     // libp2p-kad acknowledges its own records without asking the store.
     let publisher = gateway.status().peer.parse().ok();
     assert!(!ada.put(Record { publisher, ..Record::new(blob_key(b"new"), b"new".to_vec()) }).await);

@@ -15,8 +15,8 @@ use chinwag_os::net::default_gateway;
 use futures::future::join_all;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::{Notify, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// Time without a direct connection before a mapping is requested: enough for hole punching.
@@ -33,26 +33,28 @@ pub(crate) struct Mapper {
     missing_since: Option<Moment>,
     wanted: watch::Sender<bool>,
     moved: Arc<Notify>,
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    stop: watch::Sender<()>,
 }
 
 impl Mapper {
-    /// Starts the task, which stores its results in `external_addresses`.
-    pub(crate) fn start(external_addresses: Arc<Mutex<ExternalAddresses>>, events: EventSink) -> Self {
+    /// Returns the handle and the task, which the caller spawns. The task stores its results in `external_addresses`.
+    pub(crate) fn new(
+        external_addresses: Arc<Mutex<ExternalAddresses>>,
+        events: EventSink,
+    ) -> (Self, impl Future<Output = ()>) {
         let (wanted, is_wanted) = watch::channel(false);
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut stopped) = watch::channel(());
         let moved = Arc::new(Notify::new());
         let mut task =
             Task { external_addresses, events, is_wanted, moved: moved.clone(), ports: Vec::new() };
-        let task = tokio::spawn(async move {
+        let task = async move {
             tokio::select! {
                 () = task.run() => {}
-                _ = stopped => {}
+                _ = stopped.changed() => {}
             }
             join_all(task.ports.into_iter().map(MappedPort::delete)).await;
-        });
-        Mapper { missing_since: None, wanted, moved, stop, task }
+        };
+        (Mapper { missing_since: None, wanted, moved, stop }, task)
     }
 
     /// Decides whether a mapping is needed. Call it about once a second.
@@ -76,8 +78,8 @@ impl Mapper {
 
     /// Deletes the mapping.
     pub(crate) async fn stop(self) {
-        drop(self.stop);
-        let _late = timeout(DELETE_TIMEOUT, self.task).await;
+        self.stop.send_replace(());
+        let _late = timeout(DELETE_TIMEOUT, self.stop.closed()).await;
     }
 }
 

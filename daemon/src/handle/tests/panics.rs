@@ -1,0 +1,92 @@
+//! Panics in the tasks of a complete daemon, as its clients see them on the API's socket.
+
+use crate::config::Config;
+use crate::handle::{Daemon, Handle};
+use chinwag_api::paths;
+use chinwag_os::socket::LocalStream;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::time::{sleep, timeout};
+
+/// Only a failing test waits this long.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+async fn start() -> (tempfile::TempDir, Handle) {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path().join("data"), "ada".parse().unwrap());
+    let config = Config { runtime_dir: Some(dir.path().join("run")), mdns: false, ..config };
+    (dir, Daemon::start(config).await.unwrap())
+}
+
+/// Sends a request, and waits for the socket if the API is being restarted.
+async fn request(daemon: &Handle, path: &str) -> BufReader<LocalStream> {
+    loop {
+        if let Ok(mut stream) = LocalStream::connect(&daemon.state.registration().socket()).await {
+            let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            return BufReader::new(stream);
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn get(daemon: &Handle, path: &str) -> String {
+    let mut response = String::new();
+    request(daemon, path).await.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+async fn next_line_with(stream: &mut BufReader<LocalStream>, text: &str) -> String {
+    let mut line = String::new();
+    while !line.contains(text) {
+        line.clear();
+        assert_ne!(stream.read_line(&mut line).await.unwrap(), 0, "the stream ended without {text}");
+    }
+    line
+}
+
+async fn assert_panic_is_reported(task: &'static str) {
+    let (_dir, daemon) = start().await;
+    assert!(get(&daemon, paths::HEALTHZ).await.starts_with("HTTP/1.1 200 "));
+    let mut events = request(&daemon, paths::EVENTS).await;
+    next_line_with(&mut events, "event: ready").await;
+
+    daemon.tasks.inject_panic(task);
+
+    let problem = format!("the task `{task}` panicked: injected by a test");
+    let event = next_line_with(&mut events, "daemon.unhealthy").await;
+    assert!(event.contains(&problem), "{event}");
+    let health = get(&daemon, paths::HEALTHZ).await;
+    assert!(health.starts_with("HTTP/1.1 503 ") && health.contains(r#""kind":"task""#), "{health}");
+    for path in [paths::HEALTHZ, paths::STATUS, paths::DOCTOR] {
+        let response = get(&daemon, path).await;
+        assert!(response.contains(&problem), "{path}: {response}");
+    }
+    daemon.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_panic_fails_healthz_and_emits_daemon_unhealthy() {
+    timeout(DEADLINE, assert_panic_is_reported("snapshots")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_panic_of_the_health_task_itself_is_reported() {
+    timeout(DEADLINE, assert_panic_is_reported("health")).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_api_is_restarted_after_a_panic_and_reports_it() {
+    timeout(DEADLINE, assert_panic_is_reported("api")).await.unwrap();
+}
+
+// On one thread, a busy loop in the daemon would also block the deadline.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_driver_panic_stops_the_daemon_with_an_error() {
+    let (_dir, daemon) = start().await;
+    let engine = daemon.state.engine().await.unwrap();
+    assert!(engine.query::<()>(|_, _, _| panic!("injected by a test")).await.is_err());
+    let failure = timeout(DEADLINE, daemon.stopped()).await.unwrap().unwrap_err();
+    assert_eq!(failure.because, ["the driver task panicked"]);
+    daemon.stop().await;
+}
