@@ -94,8 +94,8 @@ async fn counts_three(ground: &Ground, ada: &Daemon) {
         r#"chinwag_member_up{member="cleo"} 0.0"#,
         r#"chinwag_members{state="alive"} 1.0"#,
         r#"chinwag_members{state="stopped"} 2.0"#,
-        "chinwag_members_in_step 1",
-        "chinwag_writes_only_here 2",
+        "chinwag_members_in_sync 1",
+        "chinwag_unreplicated_writes 2",
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line} in {metrics}");
     }

@@ -142,11 +142,11 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
     gauge("keys", "Keys of the replicated state", stats.keys);
     gauge("queue_entries", "Writes and received entries that wait for the disk", stats.queued_entries);
     gauge(
-        "members_in_step",
+        "members_in_sync",
         "Members that are known to hold this state, including this one",
         stats.in_sync.members,
     );
-    gauge("writes_only_here", "Writes that no other member has acknowledged", stats.unreplicated_writes);
+    gauge("unreplicated_writes", "Writes that no other member has acknowledged", stats.unreplicated_writes);
     gauge("dht_records", "DHT records stored on this node", stats.dht.records);
     gauge(
         "dht_handing_off_records",

@@ -66,7 +66,7 @@ pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), 
 /// If the node belongs to another overlay, or a write fails.
 pub(crate) fn init_overlay(data_dir: &DataDir, name: &OverlayName) -> Result<(), Failure> {
     match data_dir.credentials()? {
-        None => data_dir.found(name.clone(), true, clock::entropy).map(|_| ()),
+        None => data_dir.init_overlay(name.clone(), true, clock::entropy).map(|_| ()),
         Some(credentials) if credentials.name == *name => Ok(()),
         Some(credentials) => Err(has_overlay(&credentials)),
     }
@@ -108,13 +108,13 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
             Err(failure) => state.reported().report(Problem::new(
                 ProblemKind::Invite,
                 format!("there is no valid invite in {}: {}", path.display(), failure.message),
-                failure.tries.first().map_or("see `invite.unwritten` in the daemon's log", String::as_str),
+                failure.tries.first().map_or("see `invite.write_failed` in the daemon's log", String::as_str),
             )),
         }
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| last_error.as_ref() != Some(*why)) {
             state.events().emit(
-                LogEvent::new(Level::Warn, "invite.unwritten")
+                LogEvent::new(Level::Warn, "invite.write_failed")
                     .with("file", path.display().to_string())
                     .with("why", why.as_str()),
             );

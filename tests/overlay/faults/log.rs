@@ -111,7 +111,7 @@ impl Reader<'_> {
 
     fn believed(&self, row: &Row, state: State) -> Option<Fact> {
         let generation = u64::from_str_radix(row.field("generation"), 16).ok();
-        let incarnation = row.fields.get("inc").and_then(|inc| inc.as_u64());
+        let incarnation = row.fields.get("incarnation").and_then(|inc| inc.as_u64());
         Some(Fact::Believed {
             host: self.host,
             about: (self.host_of)(row.field("name"))?,
@@ -217,7 +217,7 @@ mod checked {
     }
 
     fn member(at: u64, event: &str, inc: u64) -> String {
-        let fields = format!(r#"{{"name":"alpha","inc":{inc},"generation":"7","unverified":false}}"#);
+        let fields = format!(r#"{{"name":"alpha","incarnation":{inc},"generation":"7","unverified":false}}"#);
         format!(r#"{{"at_unix_ms":{at},"level":"info","event":"member.{event}","fields":{fields}}}"#)
     }
 

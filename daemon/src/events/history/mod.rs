@@ -103,7 +103,7 @@ impl History {
             Err(error) => {
                 self.inner
                     .events
-                    .emit(LogEvent::new(Level::Debug, "history.unwritten").with("why", error.to_string()));
+                    .emit(LogEvent::new(Level::Debug, "history.write_failed").with("why", error.to_string()));
                 None
             }
         };

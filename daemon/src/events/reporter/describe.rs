@@ -77,7 +77,7 @@ impl<'a> Describer<'a> {
 
     fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> LogEvent {
         LogEvent::about(level, event, id, self.names)
-            .with_some("inc", self.is_private.then(|| incarnation.get()))
+            .with_some("incarnation", self.is_private.then(|| incarnation.get()))
     }
 
     fn membership(&self, event: &Membership) -> LogEvent {
@@ -115,7 +115,7 @@ impl<'a> Describer<'a> {
                 LogEvent::new(Level::Info, "member.expired").with("name", name.as_str())
             }
             Membership::SelfRefuted { incarnation } => {
-                LogEvent::new(Level::Info, "self.refuted").with("inc", incarnation.get())
+                LogEvent::new(Level::Info, "self.refuted").with("incarnation", incarnation.get())
             }
             Membership::SelfStalled { ms } => {
                 LogEvent::new(Level::Info, "self.stalled").with("lasted_ms", *ms)
@@ -132,10 +132,12 @@ impl<'a> Describer<'a> {
             Membership::Outdated { generation } => {
                 LogEvent::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
             }
-            Membership::RecordRefused { from, about, why } => LogEvent::new(Level::Warn, "record.refused")
-                .with("peer", self.name(from))
-                .with("name", self.name(about))
-                .with("why", why.to_string()),
+            Membership::RecordRefused { from, about, why } => {
+                LogEvent::new(Level::Warn, "member.record_refused")
+                    .with("peer", self.name(from))
+                    .with("name", self.name(about))
+                    .with("why", why.to_string())
+            }
             Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
             Membership::Knocked { peer } => {
                 LogEvent::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
@@ -211,7 +213,7 @@ impl<'a> Describer<'a> {
                 LogEvent::new(Level::Debug, "diverged").with("digest", short(digest))
             }
             Gossip::Behind { peer, ops } => {
-                LogEvent::new(Level::Debug, "behind").with("peer", self.name(peer)).with("ops", *ops)
+                LogEvent::new(Level::Debug, "sync.behind").with("peer", self.name(peer)).with("ops", *ops)
             }
             Gossip::Corrupt { peer, ours, theirs } => LogEvent::new(Level::Error, "state.corrupt")
                 .with("peer", self.name(peer))
@@ -225,14 +227,14 @@ impl<'a> Describer<'a> {
                 .with("dot", dot_text(dot))
                 .with("why", why.as_str()),
             Gossip::CellsComing { from, cells, of } => {
-                let line = LogEvent::new(Level::Info, "state.coming").with("peer", self.name(from));
+                let line = LogEvent::new(Level::Info, "transfer.progress").with("peer", self.name(from));
                 let line = line.with("cells", *cells);
                 match of {
                     Some(of) => line.with("of", *of),
                     None => line,
                 }
             }
-            Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "state.came")
+            Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "transfer.done")
                 .with("peer", self.name(from))
                 .with("cells", *cells)
                 .with("took_ms", millis(after)),
@@ -248,7 +250,7 @@ impl<'a> Describer<'a> {
                 let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
                 line.with("keys", *keys).with("overwritten", *overwritten)
             }
-            Gossip::CellsRefused { from, why } => self.refused("state.refused", from, why),
+            Gossip::CellsRefused { from, why } => self.refused("transfer.refused", from, why),
             Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
                 .with("author", self.name(&dot.replica.node))
                 .with("dot", dot_text(dot)),
