@@ -1,5 +1,6 @@
 //! Errors, in one shape everywhere: what failed, why, and what to try.
 
+use chinwag_base::key::printable;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -255,6 +256,23 @@ impl Failure {
     /// The exit code. It is never that of a success, whatever a daemon sent.
     pub fn exit(&self) -> Exit {
         Exit::from_code(self.exit).unwrap_or(Exit::Refused)
+    }
+
+    /// Formats the failure for a terminal, on several lines and with control characters escaped.
+    pub fn report(&self) -> String {
+        self.report_with_labels("error:", "try:")
+    }
+
+    /// Like [`report`](Self::report), with other labels for the message and the hints, such as coloured ones.
+    pub fn report_with_labels(&self, error: &str, hint: &str) -> String {
+        let mut text = format!("{error} {}", printable(&self.message));
+        for why in &self.because {
+            text += &format!("\n  {}", printable(why));
+        }
+        if !self.tries.is_empty() {
+            text += &format!("\n  {hint} {}", printable(&self.tries.join("    or: ")));
+        }
+        text
     }
 }
 

@@ -4,7 +4,6 @@ use crate::called::Called;
 use crate::text::{Side, table};
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
-use chinwag_base::key::printable;
 use chinwag_os::stdio::wait_for_stdout_close;
 use std::io::{self, IsTerminal as _, Write};
 
@@ -228,15 +227,8 @@ impl Output {
         if self.json {
             return self.prose(&to_printable_json(&failure));
         }
-        let mut text = format!("{} {}", self.paint_prose(Tone::Bad, "error:"), printable(&failure.message));
-        for why in &failure.because {
-            text += &format!("\n  {}", printable(why));
-        }
-        if !failure.tries.is_empty() {
-            let tries: Vec<String> = failure.tries.iter().map(|t| printable(t).into_owned()).collect();
-            text += &format!("\n  {} {}", self.paint_prose(Tone::Heading, "try:"), tries.join("    or: "));
-        }
-        self.prose(&text)
+        let (error, hint) = (self.paint_prose(Tone::Bad, "error:"), self.paint_prose(Tone::Heading, "try:"));
+        self.prose(&failure.report_with_labels(&error, &hint))
     }
 }
 

@@ -21,7 +21,6 @@ use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::key::printable;
 use chinwag_base::{Name, NodeId, OverlayName, RootCode};
 use chinwag_os::clock;
 use chinwag_os::fs::private_options;
@@ -104,7 +103,7 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(failure) => {
-            print_failure(&failure);
+            let _ = writeln!(std::io::stderr(), "{}", failure.report());
             ExitCode::from(failure.exit().code())
         }
     }
@@ -446,17 +445,5 @@ fn kind_of_exit(code: Option<i32>) -> Kind {
         Some(4) => Kind::Permission,
         Some(5) => Kind::Timeout,
         _ => Kind::Internal,
-    }
-}
-
-/// Prints an error in the form of all commands: what failed, why, what to try.
-fn print_failure(failure: &Failure) {
-    let mut err = std::io::stderr().lock();
-    let _ = writeln!(err, "error: {}", printable(&failure.message));
-    for why in &failure.because {
-        let _ = writeln!(err, "  {}", printable(why));
-    }
-    if !failure.tries.is_empty() {
-        let _ = writeln!(err, "  try: {}", printable(&failure.tries.join("    or: ")));
     }
 }
