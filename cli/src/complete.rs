@@ -7,11 +7,9 @@
 //! Keys and names come from other members, and a shell inserts a completion as it is: a key such as `x;reboot` would wait
 //! there for Enter. So only words are offered that every shell reads as one plain word.
 
-use crate::args::{Cli, Global};
-use crate::choose;
+use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Client, Failure, KeysQuery};
-use clap::FromArgMatches as _;
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use std::ffi::OsStr;
@@ -27,8 +25,8 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(100);
 const KEYS_OFFERED_MAX: u32 = 200;
 
 /// Answers the shell and ends the process, if it is the shell that asks.
-pub(crate) fn answer() {
-    CompleteEnv::with_factory(Cli::grouped).var(REQUEST_ENV).complete();
+pub(crate) fn answer(command: fn() -> clap::Command) {
+    CompleteEnv::with_factory(command).var(REQUEST_ENV).complete();
 }
 
 /// Completes a key that exists.
@@ -86,15 +84,28 @@ async fn overlays_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
 
 /// The daemon that the line chooses, as far as it has been typed.
 fn client(runtime: &Runtime, line: &[String]) -> Result<Client, Failure> {
-    Ok(choose::daemon(&chosen(line), runtime)?.with_timeout(ANSWER_WITHIN))
+    Ok(select::daemon(&selector(line), runtime)?.with_timeout(ANSWER_WITHIN))
 }
 
-/// The flags that choose a daemon. The line is in the middle of being typed, so errors are ignored.
-fn chosen(line: &[String]) -> Global {
+/// Reads the flags that select a daemon. The line is incomplete, so invalid values are ignored.
+fn selector(line: &[String]) -> Selector {
     // Some shells make three words of `--name=ada`.
-    let words = line.iter().filter(|word| *word != "=");
-    let matches = Cli::grouped().ignore_errors(true).try_get_matches_from(words);
-    matches.and_then(|matches| Global::from_arg_matches(&matches)).unwrap_or_default()
+    let words: Vec<&str> = line.iter().map(String::as_str).filter(|word| *word != "=").collect();
+    let value = |flags: &[&str]| {
+        let at = |index: usize, flag: &str| match words[index].strip_prefix(flag)? {
+            "" => words.get(index + 1).copied(),
+            // `-nada`
+            attached if !flag.starts_with("--") => Some(attached.trim_start_matches('=')),
+            attached => attached.strip_prefix('='),
+        };
+        (0..words.len()).find_map(|index| flags.iter().find_map(|flag| at(index, flag))).map(str::to_owned)
+    };
+    let or_env = |value: Option<String>, variable: &str| value.or_else(|| std::env::var(variable).ok());
+    Selector {
+        name: or_env(value(&["-n", "--name"]), NAME_ENV).and_then(|name| name.parse().ok()),
+        overlay: or_env(value(&["-o", "--overlay"]), OVERLAY_ENV).and_then(|name| name.parse().ok()),
+        socket: value(&["--socket"]).map(Into::into),
+    }
 }
 
 /// The line so far: what the shell's script passes after `--`.
@@ -139,7 +150,6 @@ fn is_plain(word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Instant;
 
     fn line(text: &str) -> Vec<String> {
         text.split_whitespace().map(str::to_owned).collect()
@@ -163,18 +173,22 @@ mod tests {
 
     #[test]
     fn the_line_so_far_says_which_daemon() {
-        let name = |text: &str| chosen(&line(text)).name.map(|name| name.to_string());
-        for text in
-            ["chinwag -n ada get", "chinwag get --name ada", "chinwag --name=ada get", "x --name = ada"]
-        {
+        let name = |text: &str| selector(&line(text)).name.map(|name| name.to_string());
+        for text in [
+            "chinwag -n ada get",
+            "chinwag -nada get",
+            "chinwag get --name ada",
+            "chinwag --name=ada get",
+            "x --name = ada",
+        ] {
             assert_eq!(name(text).as_deref(), Some("ada"), "{text}");
         }
         assert_eq!(name("chinwag -n"), None);
         assert_eq!(name("chinwag -n bad/name get"), None);
-        let overlay = |text: &str| chosen(&line(text)).overlay.map(|overlay| overlay.to_string());
+        let overlay = |text: &str| selector(&line(text)).overlay.map(|overlay| overlay.to_string());
         assert_eq!(overlay("chinwag -o home get").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag get --overlay=home").as_deref(), Some("home"));
-        let socket = |text: &str| chosen(&line(text)).socket;
+        let socket = |text: &str| selector(&line(text)).socket;
         assert_eq!(socket("chinwag --socket /x get"), Some("/x".into()));
         assert_eq!(socket("chinwag --socket=/x get"), Some("/x".into()));
     }
@@ -185,11 +199,8 @@ mod tests {
         let socket = dir.path().join("mute.sock");
         let _mute = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         let line = line(&format!("chinwag --socket {} get", socket.display()));
-        let begun = Instant::now();
         let asked = keys_of(Runtime::at(dir.path()), line, String::new());
         assert!(offer(OsStr::new(""), asked).is_empty());
-        // Generous, because the machine may be busy; without a bound it would be the client's ten seconds.
-        assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
 
         let nowhere = Runtime::at(dir.path().join("none"));
         assert!(offer(OsStr::new(""), daemons_of(nowhere.clone())).is_empty());

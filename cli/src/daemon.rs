@@ -1,6 +1,6 @@
 //! All that the CLI uses of the daemon's crate: to run or start a daemon, and to prepare or examine its data directory.
 
-use crate::End;
+use crate::exit::End;
 use chinwag_api::{Exit, Failure, Finding, InitReply, Kind, Overlay};
 use chinwag_base::{Name, OverlayName, RootCode};
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Input of commands: a value, or one JSON object a line, from a file or from standard input.
 
-use crate::output::Output;
+use crate::render::output::Output;
 use chinwag_api::text_file::{self, Foreign};
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_base::key::printable;

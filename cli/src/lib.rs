@@ -1,83 +1,66 @@
-//! The peer CLI.
+//! The command-line program `chinwag`.
 //!
-//! A command is one file in `commands`: its arguments' doc comments are its help, its `run` asks a daemon through
-//! [`chinwag_api::Client`] and writes through `output::Output`. Data goes to standard output and prose to standard
-//! error; with `--json` standard output is one object, and an error is one object on standard error. Text from other
-//! members is escaped before it reaches a terminal.
+//! A command is one file in `commands`. The doc comments of its arguments are its help; its `run` calls a daemon through
+//! [`chinwag_api::Client`] and prints through `render::output::Output`. Data goes to standard output and messages to standard
+//! error. With `--json`, standard output is one object, and an error is one object on standard error. Text from other members is
+//! escaped before it reaches a terminal.
+//!
+//! # Modules
+//! Each module imports only those above it, in its tests too.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `fixtures` | API values for tests |
+//! | `exit` | the ways in which a command ends early |
+//! | `duration` | parsers for flags that take a duration |
+//! | `nearest` | suggestions for mistyped names |
+//! | `invocation` | the program's path and flags, for suggested commands |
+//! | `render` | output streams, tables, times, values, conclusions |
+//! | `input` | values and JSON lines from files and standard input |
+//! | `process` | signals, and waiting for a process to end |
+//! | `daemon` | the only imports of `chinwag-daemon` |
+//! | `select` | selection among the running daemons |
+//! | `complete` | shell completion |
+//! | `context` | global flags, and the context of a command |
+//! | `progress` | progress bars |
+//! | `web` | the web page and its server |
+//! | `top` | the terminal dashboard |
+//! | `lab` | several daemons on one machine |
+//! | `commands` | one file for each command |
+//! | `args` | the command line |
+//! | `run` | dispatch and exit codes |
+//! | `tests` | commands against a fake daemon |
 
 mod args;
-mod called;
-mod choose;
 mod commands;
 mod complete;
+mod context;
 mod daemon;
-mod guess;
+mod duration;
+mod exit;
+#[cfg(test)]
+mod fixtures;
 mod input;
+mod invocation;
+mod lab;
 mod nearest;
-mod output;
 mod process;
-mod text;
-mod time;
+mod progress;
+mod render;
+mod run;
+mod select;
+#[cfg(test)]
+mod tests;
 mod top;
-mod verdict;
 mod web;
 
 use args::Cli;
-use chinwag_api::{Exit, Failure};
-use output::Output;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// The whole program: arguments in, exit code out.
+/// Parses the process's arguments, runs the command, and returns its exit code.
 pub fn main() -> ExitCode {
-    complete::answer();
+    complete::answer(Cli::grouped);
     let started = Instant::now();
-    let cli = Cli::from_process();
-    commands::run(cli, started)
+    run::run(Cli::from_process(), started)
 }
-
-/// Why a command ends early.
-#[derive(Debug)]
-enum End {
-    /// The command failed.
-    Failure(Failure),
-    /// The reader of the output has closed it, as in `chinwag keys | head`. This is no error.
-    ReaderGone,
-    /// A child process has reported the error already.
-    Told(Exit),
-}
-
-impl From<Failure> for End {
-    fn from(failure: Failure) -> Self {
-        End::Failure(failure)
-    }
-}
-
-impl From<std::io::Error> for End {
-    fn from(error: std::io::Error) -> Self {
-        match error.kind() {
-            std::io::ErrorKind::BrokenPipe => End::ReaderGone,
-            _ => End::Failure(
-                Failure::new(chinwag_api::Kind::Permission, "the output cannot be written")
-                    .because(error.to_string()),
-            ),
-        }
-    }
-}
-
-/// Tells how a command ended, and makes its exit code.
-fn finish(result: Result<Exit, End>, out: &mut Output) -> ExitCode {
-    let exit = match result {
-        Ok(exit) | Err(End::Told(exit)) => exit,
-        Err(End::ReaderGone) => Exit::Yes,
-        Err(End::Failure(failure)) => {
-            // If standard error is closed too, the exit code is all that is left to say.
-            let _ = out.failure(&failure);
-            failure.exit()
-        }
-    };
-    ExitCode::from(exit.code())
-}
-
-#[cfg(test)]
-mod tests;

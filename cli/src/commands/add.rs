@@ -1,6 +1,6 @@
-use super::Context;
 use super::write::{self, LendArgs, PlaceArgs, WaitArgs};
-use crate::End;
+use crate::context::Context;
+use crate::exit::End;
 use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Add elements to a set

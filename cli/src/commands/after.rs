@@ -1,6 +1,6 @@
 //! The flags of all reads that follow a write made through another daemon.
 
-use crate::time::{timeout, to_ms};
+use crate::duration::{timeout, to_ms};
 use chinwag_api::Token;
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-use super::Context;
 use super::write::{self, WaitArgs};
+use crate::context::Context;
+use crate::exit::End;
 use crate::input::{Line, Lines, at_line};
-use crate::output::Output;
-use crate::{End, text};
+use crate::render::output::Output;
+use crate::render::text;
 use chinwag_api::{Exit, Failure, Kind, Operation};
 use chinwag_base::limits::{API_BODY_BYTES_MAX, BATCH_OPS_MAX};
 use std::path::PathBuf;

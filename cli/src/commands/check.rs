@@ -1,5 +1,7 @@
-use super::{Context, doctor};
-use crate::{End, choose, daemon};
+use super::doctor;
+use crate::context::Context;
+use crate::exit::End;
+use crate::{daemon, select};
 use chinwag_api::{Check, CheckQuery, Exit, Failure, Kind};
 use std::path::PathBuf;
 
@@ -32,8 +34,8 @@ impl CheckArgs {
     async fn check(&self, context: &Context) -> Result<Check, Failure> {
         let is_chosen = context.global.name.is_some() || context.global.socket.is_some();
         let client = match &self.data {
-            Some(data) if !is_chosen => choose::find_at(data, &context.runtime)?,
-            _ => choose::find(&context.global, &context.runtime)?,
+            Some(data) if !is_chosen => select::find_at(data, &context.runtime)?,
+            _ => select::find(&context.global.selector(), &context.runtime)?,
         };
         match (client, &self.data) {
             (Some(client), _) => client.check(&CheckQuery { blobs: self.blobs }).await,

@@ -1,6 +1,6 @@
-use super::Context;
-use crate::End;
-use crate::text::{count, list};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{count, list};
 use chinwag_api::{Compacted, Exit, human};
 
 /// Write the state down now, and give back the room that the store's file does not need

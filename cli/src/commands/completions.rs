@@ -1,6 +1,6 @@
-use super::Context;
-use crate::End;
 use crate::complete::REQUEST_ENV;
+use crate::context::Context;
+use crate::exit::End;
 use chinwag_api::Exit;
 use clap_complete::env::Shells;
 use std::path::Path;

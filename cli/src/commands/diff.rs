@@ -1,6 +1,7 @@
-use super::Context;
-use crate::text::{Side, count, thousands};
-use crate::{End, complete};
+use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{Side, count, thousands};
 use chinwag_api::{Diff, Exit};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;

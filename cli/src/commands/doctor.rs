@@ -1,7 +1,8 @@
-use super::Context;
-use crate::output::Tone;
-use crate::text::{UNKNOWN, count, list};
-use crate::{End, choose, daemon};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::text::{UNKNOWN, count, list};
+use crate::{daemon, select};
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{Client, Doctor, Exit, Failure, Finding, Kind, Verdict};
 use chinwag_base::key::printable;
@@ -42,10 +43,10 @@ impl DoctorArgs {
         let usable = context.runtime.check().is_ok();
         let client = match &self.data {
             Some(data) if usable && context.global.name.is_none() && context.global.socket.is_none() => {
-                choose::find_at(data, &context.runtime)?
+                select::find_at(data, &context.runtime)?
             }
             _ if usable || context.global.socket.is_some() => {
-                choose::find(&context.global, &context.runtime)?
+                select::find(&context.global.selector(), &context.runtime)?
             }
             _ => None,
         };

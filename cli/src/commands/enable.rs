@@ -1,6 +1,6 @@
-use super::Context;
 use super::write::{self, IfArgs, LendArgs, PlaceArgs, WaitArgs};
-use crate::End;
+use crate::context::Context;
+use crate::exit::End;
 use chinwag_api::{Exit, WriteOp};
 
 /// Switch a flag on

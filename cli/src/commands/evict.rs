@@ -1,7 +1,10 @@
 mod offline;
 
-use super::{Context, root};
-use crate::{End, complete, text};
+use super::root;
+use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
 use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
@@ -21,7 +24,7 @@ pub(crate) struct EvictArgs {
     #[arg(required_unless_present = "offline_for")]
     member: Option<String>,
     /// Evict all members that have been down or stopped for this long, such as 30d. Only the time counts in which this daemon ran
-    #[arg(long, value_name = "TIME", value_parser = crate::time::duration, conflicts_with_all = ["member", "drop", "root"])]
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, conflicts_with_all = ["member", "drop", "root"])]
     offline_for: Option<std::time::Duration>,
     /// Don't ask
     #[arg(short, long)]

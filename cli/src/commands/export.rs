@@ -1,6 +1,8 @@
-use super::Context;
 use super::after::AfterArgs;
-use crate::{End, complete, text};
+use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
 use chinwag_api::export::Encoder;
 use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 

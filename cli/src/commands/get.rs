@@ -1,9 +1,11 @@
-use super::Context;
 use super::after::AfterArgs;
-use super::write::{FieldArgs, or_try, place, shown};
+use super::write::{FieldArgs, or_try};
 use crate::complete;
-use crate::text::{self, Side};
-use crate::{End, time};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{self, Side};
+use crate::render::time;
+use crate::render::value::{place, shown, summary};
 use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Sibling};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -166,19 +168,4 @@ fn row(sibling: &Sibling) -> Vec<String> {
         time::moment_ms(sibling.at_unix_ms),
         printable(&sibling.dot).into_owned(),
     ]
-}
-
-/// A content on one line.
-pub(crate) fn summary(content: &Content) -> String {
-    match content {
-        Content::Register { value, siblings } if siblings.len() > 1 => {
-            format!("{} ({} versions)", shown(value), siblings.len())
-        }
-        Content::Register { value, .. } => shown(value),
-        Content::Counter { count } => count.to_string(),
-        Content::Set { elements } => text::values(elements),
-        Content::Flag { .. } => "on".into(),
-        Content::Map { fields } => text::count(fields.len() as u64, "field"),
-        Content::Conflict { .. } => "…".into(),
-    }
 }

@@ -1,7 +1,9 @@
-use super::Context;
 use super::invite::RoleArg;
-use crate::time::{self, guest_life};
-use crate::{End, complete};
+use crate::complete;
+use crate::context::Context;
+use crate::duration::guest_life;
+use crate::exit::End;
+use crate::render::time;
 use chinwag_api::{Exit, GrantRequest};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;

@@ -1,6 +1,7 @@
-use super::Context;
-use crate::text::{Side, UNKNOWN};
-use crate::{End, time};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{Side, UNKNOWN};
+use crate::render::time;
 use chinwag_api::{Exit, GrantRow};
 use chinwag_base::Role;
 use chinwag_base::key::printable;

@@ -1,9 +1,11 @@
-use super::Context;
 use super::backup::{self, Completeness, Omitted, Plan, Weight};
-use super::write::{WaitArgs, held, place};
+use super::write::{WaitArgs, held};
+use crate::context::Context;
+use crate::exit::End;
 use crate::input::at_line;
-use crate::time::now_unix_ms;
-use crate::{End, text};
+use crate::render::text;
+use crate::render::time::now_unix_ms;
+use crate::render::value::place;
 use chinwag_api::{
     Cell, CellKind, CellQuery, Client, Condition, Content, Exit, Failure, Kind, Operation, Schema, WriteOp,
     WriteReply,

@@ -1,5 +1,6 @@
-use super::Context;
-use crate::{End, choose, daemon};
+use crate::context::Context;
+use crate::exit::End;
+use crate::{daemon, select};
 use chinwag_api::{Exit, InitRequest};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
@@ -23,7 +24,8 @@ pub(crate) struct InitArgs {
 
 impl InitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let running = choose::find_to_enter(&context.global, self.data.as_deref(), &context.runtime)?;
+        let running =
+            select::find_to_enter(&context.global.selector(), self.data.as_deref(), &context.runtime)?;
         let is_running = running.is_some();
         let name: Option<Name> = context.global.name.clone();
         let reply = match running {

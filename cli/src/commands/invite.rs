@@ -1,7 +1,7 @@
-use super::Context;
-use crate::End;
-use crate::output::{Output, Tone};
-use crate::time::{guest_life, invite_life};
+use crate::context::Context;
+use crate::duration::{guest_life, invite_life};
+use crate::exit::End;
+use crate::render::output::{Output, Tone};
 use chinwag_api::{Exit, Failure, InviteRequest, Kind, human};
 use chinwag_base::Role;
 use chinwag_base::key::printable;

@@ -1,8 +1,9 @@
 mod own_keys;
 
-use super::Context;
-use super::progress;
-use crate::{End, choose, daemon, process, text};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
+use crate::{daemon, process, progress, select};
 use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Kind, Schema, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
@@ -64,7 +65,8 @@ impl JoinArgs {
         let token = self.words.join(" ");
         // A mistyped token is an error at once, not after a dial.
         let overlay = daemon::parse_invite(&token)?.overlay_name;
-        let running = choose::find_to_enter(&context.global, self.data.as_deref(), &context.runtime)?;
+        let running =
+            select::find_to_enter(&context.global.selector(), self.data.as_deref(), &context.runtime)?;
         let client = match &running {
             Some(client) => client.clone(),
             None => self.start(context)?,
@@ -101,7 +103,7 @@ impl JoinArgs {
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
         let gone =
             || Failure::new(Kind::Gone, "the daemon that was started has ended").hint("chinwag status");
-        Ok(choose::find_at(&data, &context.runtime)?.ok_or_else(gone)?)
+        Ok(select::find_at(&data, &context.runtime)?.ok_or_else(gone)?)
     }
 
     async fn join(

@@ -1,7 +1,7 @@
-use super::Context;
 use super::after::AfterArgs;
-use crate::End;
 use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
 use chinwag_api::{Exit, Keys, KeysQuery};
 use chinwag_base::key::printable;
 

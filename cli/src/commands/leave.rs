@@ -1,5 +1,7 @@
-use super::{Context, progress};
-use crate::{End, process, text};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
+use crate::{process, progress};
 use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest, human};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;

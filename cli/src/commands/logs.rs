@@ -1,7 +1,9 @@
-use super::Context;
-use crate::output::Tone;
-use crate::time::{duration, now_unix_ms, to_ms};
-use crate::{End, choose, daemon};
+use crate::context::Context;
+use crate::duration::{self, to_ms};
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::time::now_unix_ms;
+use crate::{daemon, select};
 use chinwag_api::client::Heard;
 use chinwag_api::event::Level;
 use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent};
@@ -24,7 +26,7 @@ pub(crate) struct LogsArgs {
     #[arg(long, short)]
     follow: bool,
     /// Show the events of this last time span, such as 10m or 1h
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
     /// Show events from this level up
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = levels())]
@@ -43,8 +45,8 @@ impl LogsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
         let running = match &self.data {
-            Some(data) => choose::find_at(data, &context.runtime)?,
-            None => choose::find(&context.global, &context.runtime)?,
+            Some(data) => select::find_at(data, &context.runtime)?,
+            None => select::find(&context.global.selector(), &context.runtime)?,
         };
         let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
         match (running, &self.data) {

@@ -1,9 +1,7 @@
-use super::Context;
-use crate::End;
-use crate::args::Cli;
+use crate::context::Context;
 use crate::daemon;
+use crate::exit::End;
 use chinwag_api::Exit;
-use clap::CommandFactory as _;
 use std::path::{Path, PathBuf};
 
 /// Write the manual pages, one a command
@@ -17,8 +15,8 @@ pub(crate) struct ManArgs {
 }
 
 impl ManArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        write(&self.out).map_err(|error| {
+    pub(crate) fn run(self, command: clap::Command, context: &mut Context) -> Result<Exit, End> {
+        write(command, &self.out).map_err(|error| {
             chinwag_api::Failure::new(
                 chinwag_api::Kind::Permission,
                 format!("cannot write the manual pages to {}", self.out.display()),
@@ -31,48 +29,22 @@ impl ManArgs {
     }
 }
 
-fn write(out: &Path) -> std::io::Result<()> {
+pub(crate) fn write(command: clap::Command, out: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(out)?;
     // Without the groups of `--help`: a page lists the commands by itself.
-    clap_mangen::generate_to(Cli::command(), out)?;
+    clap_mangen::generate_to(command, out)?;
     clap_mangen::generate_to(daemon::command(), out)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn every_command_has_a_page_that_says_what_its_help_says() {
-        let dir = tempfile::tempdir().unwrap();
-        let out = dir.path().join("man");
-        write(&out).unwrap();
-        let written: BTreeSet<String> = std::fs::read_dir(&out)
-            .unwrap()
-            .map(|file| file.unwrap().file_name().into_string().unwrap())
-            .collect();
-        let command = Cli::command();
-        let shown = command.get_subcommands().filter(|sub| !sub.is_hide_set());
-        for sub in shown {
-            let page = format!("chinwag-{}.1", sub.get_name());
-            assert!(written.contains(&page), "{page} is missing from {written:?}");
-            let text = std::fs::read_to_string(out.join(&page)).unwrap();
-            let about = sub.get_about().unwrap().to_string();
-            let first = about.split(['-', '.', '\'']).next().unwrap();
-            assert!(text.contains(first), "{first:?} is missing from {page}: {text}");
-        }
-        assert!(written.contains("chinwag.1") && written.contains("chinwagd.1"), "{written:?}");
-        assert!(!written.contains("chinwag-man.1"), "a hidden command has none");
-        let daemon = std::fs::read_to_string(out.join("chinwagd.1")).unwrap();
-        assert!(daemon.contains("CHINWAG_DATA"), "{daemon}");
-    }
 
     #[test]
     fn a_directory_that_cannot_be_made_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        assert!(write(&file).is_err());
+        assert!(write(clap::Command::new("chinwag"), &file).is_err());
     }
 }

@@ -1,6 +1,8 @@
-use super::Context;
-use crate::text::{self, Side, UNKNOWN};
-use crate::{End, output::Tone};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::evidence;
+use crate::render::output::Tone;
+use crate::render::text::{self, Side, UNKNOWN};
 use chinwag_api::{Exit, Member, MemberState, Members, human};
 use chinwag_base::Tag;
 use chinwag_base::key::printable;
@@ -127,14 +129,14 @@ impl MembersArgs {
             let columns = ["FORMER MEMBER", "WHY", "SINCE", "ID"].map(|name| (name, Side::Left));
             let row = |m: &chinwag_api::FormerMember| {
                 let name = printable(&m.name).into_owned();
-                vec![name, m.removal.to_string(), crate::time::moment(m.at_unix_ms), m.id.to_string()]
+                vec![name, m.removal.to_string(), crate::render::time::moment(m.at_unix_ms), m.id.to_string()]
             };
             context.out.line("")?;
             context.out.table(&columns, &members.former.iter().map(row).collect::<Vec<_>>(), |_| {
                 Some(Tone::Faint)
             })?;
         }
-        for note in members.members.iter().filter_map(note) {
+        for note in members.members.iter().filter_map(evidence::suspicion) {
             context.out.say(&note)?;
         }
         if let Some(loss) = members.probe_loss.filter(|_| self.verbose) {
@@ -177,23 +179,4 @@ fn first(context: &mut Context, mut members: Members) -> Result<Exit, End> {
     }
     warn(context, &members)?;
     Ok(exit)
-}
-
-/// The details of a suspicion, which the table does not have.
-pub(super) fn note(member: &Member) -> Option<String> {
-    let name = printable(&member.name);
-    match member.state {
-        MemberState::Suspect => {
-            let by: Vec<String> = member.suspected_by.iter().map(|n| printable(n).into_owned()).collect();
-            let by = if by.is_empty() { String::new() } else { format!(" by {}", text::list(&by)) };
-            let left = member
-                .down_in_ms
-                .map(|ms| format!("; down in {} unless it answers", human::duration_ms(ms as f64)));
-            Some(format!("{name} is suspected{by}{}.", left.unwrap_or_default()))
-        }
-        MemberState::Down if member.unverified => {
-            Some(format!("{name} does not answer, and no other member could check whether it is down."))
-        }
-        _ => None,
-    }
 }

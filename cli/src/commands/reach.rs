@@ -1,7 +1,7 @@
-use super::Context;
-use crate::End;
-use crate::output::Tone;
-use crate::text::{self, Side, count};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::text::{self, Side, count};
 use chinwag_api::{Exit, Hindrance, MemberState, Reach, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;

@@ -1,5 +1,6 @@
-use super::Context;
-use crate::{End, choose, daemon};
+use crate::context::Context;
+use crate::exit::End;
+use crate::{daemon, select};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ async fn started(
             return Err(failure.hint("chinwag up"));
         }
         // It may have another name now, and so another socket.
-        let renamed = choose::find_at(&before.data, &context.runtime)?;
+        let renamed = select::find_at(&before.data, &context.runtime)?;
         for client in std::iter::once(client).chain(renamed.as_ref()) {
             if let Ok(status) = client.status().await
                 && status.generation != before.generation

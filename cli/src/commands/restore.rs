@@ -1,9 +1,12 @@
 use super::backup::{self, Completeness, Omitted, Plan, Reason, Weight};
 use super::snapshots::listed;
 use super::write::WaitArgs;
-use super::{Context, summary};
-use crate::time::now_unix_ms;
-use crate::{End, complete, text};
+use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
+use crate::render::time::now_unix_ms;
+use crate::render::value::summary;
 use chinwag_api::{
     Cell, CellQuery, Cells, CellsQuery, Client, Condition, Exit, Failure, Kind, Operation, Pattern, Schema,
     export,

@@ -1,5 +1,6 @@
-use super::Context;
-use crate::{End, daemon};
+use crate::context::Context;
+use crate::daemon;
+use crate::exit::End;
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{OverlayName, RootCode};
 use ratatui::crossterm::terminal;

@@ -1,6 +1,7 @@
-use super::Context;
 use super::write::{self, IfArgs, LendArgs, PlaceArgs, WaitArgs};
-use crate::{End, input};
+use crate::context::Context;
+use crate::exit::End;
+use crate::input;
 use chinwag_api::{Exit, WriteOp};
 
 /// Set a key to a value

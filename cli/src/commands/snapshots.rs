@@ -1,6 +1,7 @@
-use super::Context;
-use crate::text::{self, Side};
-use crate::{End, time};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{self, Side};
+use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use chinwag_daemon::snapshots::{self, Snapshot};
 use serde::Serialize;

@@ -1,5 +1,7 @@
-use super::Context;
-use crate::{End, output::Tone, text};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Exit, InStep, Status, human};
 use chinwag_base::key::printable;

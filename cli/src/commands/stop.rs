@@ -1,6 +1,7 @@
-use super::Context;
-use crate::called::quoted;
-use crate::{End, daemon, process};
+use crate::context::Context;
+use crate::exit::End;
+use crate::invocation::quoted;
+use crate::{daemon, process};
 use chinwag_api::{Exit, Status, StopRequest, human};
 use chinwag_base::key::printable;
 

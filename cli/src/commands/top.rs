@@ -1,5 +1,6 @@
-use super::Context;
-use crate::{End, top};
+use crate::context::Context;
+use crate::exit::End;
+use crate::top;
 use chinwag_api::{Exit, Failure, Kind};
 
 /// Watch the members and the latest writes

@@ -1,8 +1,9 @@
-use super::Context;
 use super::write::FieldArgs;
-use crate::text::{Side, UNKNOWN};
-use crate::time::moment_ms;
-use crate::{End, complete};
+use crate::complete;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{Side, UNKNOWN};
+use crate::render::time::moment_ms;
 use chinwag_api::{Exit, Trace, TraceMember, TracePath, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;

@@ -1,5 +1,6 @@
-use super::Context;
-use crate::{End, choose};
+use crate::context::Context;
+use crate::exit::End;
+use crate::select;
 use chinwag_api::{Exit, Schema, Version};
 use chinwag_base::key::printable;
 use chinwag_base::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
@@ -25,7 +26,7 @@ impl Schema for Versions {
 impl VersionArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
         // The question is about this program; that no daemon can be asked is no failure.
-        let daemon = match choose::find(&context.global, &context.runtime) {
+        let daemon = match select::find(&context.global.selector(), &context.runtime) {
             Ok(Some(client)) => client.version().await.ok(),
             _ => None,
         };

@@ -1,6 +1,7 @@
-use super::Context;
-use crate::time::{timeout, to_ms};
-use crate::{End, text};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
+use crate::render::text;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-use super::Context;
-use super::get::summary;
-use super::write::{place, shown};
 use crate::complete;
-use crate::time::moment_ms;
-use crate::{End, output::Tone, text};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::time::moment_ms;
+use crate::render::value::{place, shown, summary, what};
 use chinwag_api::{Bytes, Change, Exit, Kind, Position, Watched, What};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -158,20 +158,6 @@ impl Widths {
     }
 }
 
-pub(crate) fn what(what: &What) -> String {
-    let value = |value: &Bytes| shown(value);
-    match what {
-        What::Set { value: v }
-        | What::Merge { value: v }
-        | What::Add { value: v }
-        | What::Rm { value: v } => value(v),
-        What::Del {} => text::UNKNOWN.into(),
-        What::Enable {} => "on".into(),
-        What::Disable {} => "off".into(),
-        What::Incr { by, count } => format!("{count} ({:+})", by.0),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -183,7 +169,7 @@ mod tests {
             age_ms,
             was: was.iter().map(|w| (*w).into()).collect(),
             concurrent,
-            ..crate::tests::change("greeting", what, "gamma")
+            ..crate::fixtures::change("greeting", what, "gamma")
         };
         let set = change(What::Set { value: "hello".into() }, &[], false, 0);
         assert_eq!(widths.line(&set, "T"), "T  set    greeting  \"hello\"  gamma  +0 ms");

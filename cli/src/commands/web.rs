@@ -1,8 +1,8 @@
-use super::Context;
-use crate::args::Global;
+use crate::context::Context;
+use crate::exit::End;
 use crate::process::Stop;
+use crate::select::{self, Selector};
 use crate::web::{Daemons, Server, proxy};
-use crate::{End, choose};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Exit, Failure, Kind, Schema};
 use serde::Serialize;
@@ -64,7 +64,7 @@ impl WebArgs {
 /// shows another one.
 #[derive(Clone)]
 struct Chosen {
-    global: Global,
+    selector: Selector,
     runtime: Runtime,
     /// The daemon, and its data directory.
     found: Arc<OnceLock<(Client, Option<PathBuf>)>>,
@@ -73,7 +73,7 @@ struct Chosen {
 impl Chosen {
     fn new(context: &Context) -> Self {
         let found = Arc::new(OnceLock::new());
-        Chosen { global: context.global.clone(), runtime: context.runtime.clone(), found }
+        Chosen { selector: context.global.selector(), runtime: context.runtime.clone(), found }
     }
 }
 
@@ -83,13 +83,13 @@ impl Daemons for Chosen {
             return Err(Failure::new(Kind::BadRequest, "only the page of a lab can ask several daemons"));
         }
         let Some((client, data)) = self.found.get() else {
-            let client = choose::daemon(&self.global, &self.runtime)?;
-            let data = choose::data_of(&client, &self.runtime);
+            let client = select::daemon(&self.selector, &self.runtime)?;
+            let data = select::data_of(&client, &self.runtime);
             return Ok(self.found.get_or_init(|| (client, data)).0.clone());
         };
         // A daemon whose runtime directory is deleted, as at logout, listens elsewhere.
         let moved = match data {
-            Some(data) if !client.socket().exists() => choose::find_at(data, &self.runtime)?,
+            Some(data) if !client.socket().exists() => select::find_at(data, &self.runtime)?,
             _ => None,
         };
         Ok(moved.unwrap_or_else(|| client.clone()))
@@ -125,8 +125,8 @@ mod tests {
             std::fs::write(runtime.path().join(format!("{name}.json")), to_json(&entry)).unwrap();
             (UnixListener::bind(&entry.socket).unwrap(), entry.socket)
         };
-        let (global, found) = (Global::default(), Arc::default());
-        let page = Chosen { global, runtime: runtime.clone(), found };
+        let (selector, found) = (Selector::default(), Arc::default());
+        let page = Chosen { selector, runtime: runtime.clone(), found };
         assert_eq!(page.find(None).await.unwrap_err().kind, Kind::Unreachable);
 
         let (_ada, first) = listen("ada", "1.sock");

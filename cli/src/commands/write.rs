@@ -1,8 +1,12 @@
 //! Flags and output that all writes share.
 
-use super::Context;
-use crate::time::{now_unix_ms, timeout, to_ms, ttl};
-use crate::{End, complete, text};
+use crate::complete;
+use crate::context::Context;
+use crate::duration::{timeout, to_ms, ttl};
+use crate::exit::End;
+use crate::render::text;
+use crate::render::time::now_unix_ms;
+use crate::render::value::{place, shown};
 use chinwag_api::{
     Bytes, Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath,
     Wait, WriteOp, WriteReply, WriteRequest, human,
@@ -245,21 +249,5 @@ pub(crate) fn outcome(outcome: &Outcome, operation: &Operation) -> String {
         (Some(ms), _) => format!("{said} for {}", human::duration_ms(ms as f64)),
         (_, true) => format!("{said} while this daemon runs"),
         _ => said,
-    }
-}
-
-/// A key, or a field of it, for messages: `key[field][field]`.
-pub(crate) fn place(key: &str, field: &[String]) -> String {
-    let fields: String = field.iter().map(|name| format!("[{}]", printable(name))).collect();
-    format!("{}{fields}", printable(key))
-}
-
-/// A value on one line, cut at 200 characters.
-pub(crate) fn shown(value: &Bytes) -> String {
-    const CHARS_MAX: usize = 200;
-    let text = value.to_string();
-    match text.char_indices().nth(CHARS_MAX) {
-        Some((at, _)) => format!("{}…\" ({})", &text[..at], human::size(value.as_bytes().len() as u64)),
-        None => text,
     }
 }

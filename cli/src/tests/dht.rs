@@ -3,19 +3,6 @@
 use super::*;
 use std::collections::BTreeMap;
 
-pub(crate) fn asked(name: &str, rank: u64, verdict: DhtVerdict) -> DhtAsked {
-    DhtAsked {
-        name: name.into(),
-        id: id(),
-        rank,
-        owner: true,
-        after_us: 0,
-        took_us: Some(1_000),
-        verdict,
-        why: None,
-    }
-}
-
 fn written(key: &str) -> DhtWritten {
     DhtWritten { key: key.into(), holders: 2, owners: 3, took_ms: 1.2, expires_unix_ms: None, trace: vec![] }
 }

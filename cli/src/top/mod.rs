@@ -1,23 +1,23 @@
 //! `chinwag top`: the state of the overlay in a terminal, as one daemon sees it.
 //!
-//! [`ask`] fetches, [`model`] decides what is shown, and [`draw`] draws it into a buffer. Only this file uses the terminal.
+//! [`fetch`] fetches, [`model`] decides what is shown, and [`draw`] draws it into a buffer. Only this file uses the terminal.
 
-mod ask;
 mod draw;
+mod fetch;
 mod model;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
-use crate::End;
-use crate::commands::Context;
-use crate::output::Output;
+use crate::context::Context;
+use crate::exit::End;
 use crate::process::Stop;
-use crate::time::now_unix_ms;
+use crate::render::output::Output;
+use crate::render::time::now_unix_ms;
 use anstyle::AnsiColor;
-use ask::{Answers, Detail, Question, answers, detail};
 use chinwag_api::{Client, Exit, Failure, Kind};
 use draw::{Palette, draw};
+use fetch::{Answers, Detail, Question, answers, detail};
 use jiff::tz::TimeZone;
 use model::{Model, Wish};
 use ratatui::DefaultTerminal;

@@ -1,8 +1,8 @@
 //! What `chinwag top` knows, what is chosen of it, and what each key does.
 
-use super::ask::{Answers, Detail, Question};
+use super::fetch::{Answers, Detail, Question};
 use super::timeline::{SPAN_S, Timeline};
-use crate::verdict::{Coming, NoAnswer, Seen, Verdict, View, verdict};
+use crate::render::summary::{Coming, NoAnswer, Seen, Verdict, View, verdict};
 use chinwag_api::{Digest, Failure, LatestWrite, Member, MemberState, Members, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{Mark, MarkKind, NodeId};

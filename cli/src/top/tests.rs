@@ -1,7 +1,7 @@
 //! Frames as text. `CHINWAG_BLESS=1` writes those in `frames/` anew.
 
-use super::ask::{Answers, Detail, Question};
 use super::draw::{Palette, draw};
+use super::fetch::{Answers, Detail, Question};
 use super::model::{Model, Screen, Wish};
 use chinwag_api::{Failure, Kind, Members, Reach, Status};
 use chinwag_base::{Mark, NodeId};

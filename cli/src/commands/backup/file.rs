@@ -1,7 +1,7 @@
 //! Reads a file in the format of [`chinwag_api::export`].
 
 use crate::input::{Lines, at_line};
-use crate::output::Output;
+use crate::render::output::Output;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::{Cell, Failure, Kind, from_json};
 use chinwag_base::limits::CELL_JSON_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! The values of a file that were not written, and how a command reports them.
 
-use crate::output::Output;
-use crate::text;
+use crate::render::output::Output;
+use crate::render::text;
 use chinwag_api::Exit;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 //! a set, a flag. Each has its own expiry. Values that are equal on both sides are left alone, the other present ones are
 //! removed, and the other wanted ones are written. So a plan that was interrupted can be made again, and continues.
 
-use super::{Omitted, Reason};
+use super::omitted::{Omitted, Reason};
 use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX};
 use std::collections::BTreeMap;

@@ -1,9 +1,10 @@
-use super::{Expires, expires};
-use crate::called::quoted;
-use crate::commands::Context;
-use crate::commands::progress;
-use crate::time::{self, timeout, to_ms};
-use crate::{End, input, text};
+use super::common::{Expires, expires};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
+use crate::invocation::quoted;
+use crate::render::{text, time};
+use crate::{input, progress};
 use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;

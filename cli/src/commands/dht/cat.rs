@@ -1,10 +1,11 @@
 mod destination;
 
-use crate::commands::Context;
-use crate::commands::progress;
-use crate::output::Output;
-use crate::time::{timeout, to_ms};
-use crate::{End, text};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
+use crate::progress;
+use crate::render::output::Output;
+use crate::render::text;
 use chinwag_api::client::file;
 use chinwag_api::{BlobHash, Client, DhtGot, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;

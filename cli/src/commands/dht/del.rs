@@ -1,8 +1,8 @@
-use super::{or_find, written};
-use crate::End;
-use crate::commands::Context;
-use crate::commands::write::shown;
-use crate::time::{timeout, to_ms};
+use super::common::{or_find, written};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
+use crate::render::value::shown;
 use chinwag_api::{Bytes, DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 use std::time::Duration;

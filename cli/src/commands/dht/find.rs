@@ -1,8 +1,9 @@
 use super::trace;
-use crate::commands::Context;
-use crate::output::Tone;
-use crate::time::{timeout, to_ms};
-use crate::{End, text};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::text;
 use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::time::Duration;

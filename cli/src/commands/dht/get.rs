@@ -1,8 +1,9 @@
-use super::{or_find, trace};
-use crate::End;
-use crate::commands::Context;
+use super::common::or_find;
+use super::trace;
 use crate::commands::get::print;
-use crate::time::{timeout, to_ms};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
 use chinwag_api::{Content, DhtCellQuery, Exit};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-use crate::End;
-use crate::commands::Context;
-use crate::text::{self, Side};
-use crate::time;
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text::{self, Side};
+use crate::render::time;
 use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit, human};
 use chinwag_base::key::printable;
 

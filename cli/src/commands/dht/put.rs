@@ -1,9 +1,9 @@
-use super::{Expires, expires, written};
-use crate::End;
-use crate::commands::Context;
-use crate::commands::write::shown;
+use super::common::{Expires, expires, written};
+use crate::context::Context;
+use crate::duration::{timeout, to_ms};
+use crate::exit::End;
 use crate::input;
-use crate::time::{timeout, to_ms};
+use crate::render::value::shown;
 use chinwag_api::{DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 use std::time::Duration;

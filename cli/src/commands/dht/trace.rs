@@ -1,6 +1,6 @@
 //! The members that a request asked, each with a bar of the time that it took.
 
-use crate::text::{self, Side, UNKNOWN};
+use crate::render::text::{self, Side, UNKNOWN};
 use chinwag_api::{DhtAsked, human};
 use chinwag_base::key::printable;
 
@@ -68,7 +68,7 @@ mod tests {
 
     fn asked(rank: u64, after_us: u64, took_us: Option<u64>, verdict: DhtVerdict) -> DhtAsked {
         let name = ["alpha", "beta", "al\u{1b}[2J"][rank as usize];
-        DhtAsked { owner: rank < 2, after_us, took_us, ..crate::tests::dht::asked(name, rank, verdict) }
+        DhtAsked { owner: rank < 2, after_us, took_us, ..crate::fixtures::asked(name, rank, verdict) }
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! `chinwag evict --offline-for`: removes the members that have been offline for long.
 
-use crate::commands::Context;
-use crate::{End, text, time};
+use crate::context::Context;
+use crate::duration;
+use crate::exit::End;
+use crate::render::text;
 use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -14,7 +16,7 @@ pub(super) async fn evict(
 ) -> Result<Exit, End> {
     let client = context.client()?;
     let members = client.members().await?.members;
-    let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= time::to_ms(offline_for));
+    let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= duration::to_ms(offline_for));
     let due: Vec<&Member> = members.iter().filter(is_due).collect();
     if due.is_empty() {
         context.out.say(&format!("no member has been offline for {}", human::duration(offline_for)))?;

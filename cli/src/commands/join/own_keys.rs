@@ -5,9 +5,11 @@
 //! the file: to replace what all members hold is a decision of its own.
 
 use crate::commands::backup::Reason;
+use crate::commands::export;
 use crate::commands::import::{Existing, Import};
-use crate::commands::{Context, export};
-use crate::{End, text};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::text;
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Failure, Kind, Status};
 use chinwag_base::OverlayName;

@@ -1,11 +1,11 @@
 //! The other screens: the evidence about a member, the keys, the connectivity, and the help.
 
-use super::now;
-use super::pen::{BOLD, FAINT, Pen, cut};
-use super::sentence;
-use crate::commands::{conclusion, evidence_words, summary};
-use crate::text::{self, count, list, thousands};
-use crate::top::ask::Detail;
+use super::canvas::{BOLD, FAINT, Pen, cut, sentence};
+use super::overview;
+use crate::render::evidence::{conclusion, evidence_words};
+use crate::render::text::{count, list, thousands};
+use crate::render::value::summary;
+use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};
 use chinwag_api::{Cell, ClueKind, Content, Explained, MemberState, Reach, human};
 use chinwag_base::MarkKind;
@@ -49,7 +49,7 @@ pub(super) fn why(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
     if y >= last {
         return;
     }
-    now::strip(pen, y, model, model.timeline.row(&member.id));
+    overview::strip(pen, y, model, model.timeline.row(&member.id));
     let width = pen.width();
     for (clue, y) in evidence.iter().rev().zip(y + 2..last) {
         let at = model.clock(model.end().saturating_sub(clue.last_ms / 1_000), "%H:%M:%S");
@@ -61,7 +61,7 @@ pub(super) fn why(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
             _ => Style::new(),
         };
         let text = vec![Span::styled(evidence_words(&clue.what), style)];
-        now::item(pen, (0, width), y, &at, text, times);
+        overview::item(pen, (0, width), y, &at, text, times);
     }
 }
 
@@ -135,7 +135,7 @@ fn key(pen: &mut Pen<'_>, model: &Model, cell: &Cell, first: usize, last: usize)
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
             let value = cut(&sibling.value.to_string(), width);
-            now::item(
+            overview::item(
                 pen,
                 (0, width),
                 y,

@@ -1,19 +1,16 @@
 //! The frames: a sentence that would do alone, then the members, then lists where there is room.
 
+mod canvas;
 mod details;
-mod now;
-mod pen;
+mod overview;
 
 use super::model::{Model, Screen, short};
-use crate::verdict::Verdict;
-pub(crate) use pen::Palette;
-use pen::{BOLD, FAINT, Pen, wrap};
+pub(crate) use canvas::Palette;
+use canvas::{BOLD, FAINT, Pen};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::text::Span;
 
-/// Lines that a sentence may have.
-const SENTENCE_LINES_MAX: usize = 4;
 /// Frames that are lower have no time for a bar and for keys.
 const LOW: usize = 8;
 
@@ -24,7 +21,7 @@ pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect,
     let first = if is_low { 0 } else { bar(&mut pen, model) };
     let last = if is_low || !with_keys { pen.height() } else { keys(&mut pen, model) };
     match &model.screen {
-        Screen::Now => return now::draw(&mut pen, model, first, last),
+        Screen::Now => return overview::draw(&mut pen, model, first, last),
         Screen::Why(_) => details::why(&mut pen, model, first, last),
         Screen::Keys { chosen, is_open } => details::keys(&mut pen, model, *chosen, *is_open, first, last),
         Screen::Reach => details::reach(&mut pen, model, first, last),
@@ -75,23 +72,4 @@ fn keys(pen: &mut Pen<'_>, model: &Model) -> usize {
     };
     pen.put(0, last, pen.width(), Span::styled(text, FAINT));
     last - 1
-}
-
-/// The sentence and the line below it, from line `y`. Returns the first free line.
-fn sentence(pen: &mut Pen<'_>, y: usize, heading: &str, line: &str) -> usize {
-    let width = pen.width();
-    let heading = wrap(heading, width).into_iter().map(|text| Line::styled(text, BOLD));
-    let line = wrap(line, width).into_iter().map(|text| Line::styled(text, FAINT));
-    let lines: Vec<Line<'_>> =
-        heading.take(SENTENCE_LINES_MAX).chain(line.take(SENTENCE_LINES_MAX)).collect();
-    let end = y + lines.len();
-    for (n, line) in lines.into_iter().enumerate() {
-        pen.put(0, y + n, width, line);
-    }
-    end
-}
-
-/// A verdict as a sentence. Commands are between backticks in it, as on the web page.
-fn verdict(pen: &mut Pen<'_>, y: usize, verdict: &Verdict) -> usize {
-    sentence(pen, y, &verdict.heading, &verdict.line)
 }

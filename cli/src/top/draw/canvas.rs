@@ -148,3 +148,20 @@ pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     }
     lines
 }
+
+/// Lines that a sentence may have.
+const SENTENCE_LINES_MAX: usize = 4;
+
+/// The sentence and the line below it, from line `y`. Returns the first free line.
+pub(super) fn sentence(pen: &mut Pen<'_>, y: usize, heading: &str, line: &str) -> usize {
+    let width = pen.width();
+    let heading = wrap(heading, width).into_iter().map(|text| Line::styled(text, BOLD));
+    let line = wrap(line, width).into_iter().map(|text| Line::styled(text, FAINT));
+    let lines: Vec<Line<'_>> =
+        heading.take(SENTENCE_LINES_MAX).chain(line.take(SENTENCE_LINES_MAX)).collect();
+    let end = y + lines.len();
+    for (n, line) in lines.into_iter().enumerate() {
+        pen.put(0, y + n, width, line);
+    }
+    end
+}

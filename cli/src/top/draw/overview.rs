@@ -1,8 +1,8 @@
 //! The first screen: the verdict, a row for each member, what happened, and the latest writes.
 
-use super::pen::{BOLD, FAINT, Pen, cut};
-use crate::commands::{place, what};
-use crate::text::{UNKNOWN, count, list, thousands};
+use super::canvas::{BOLD, FAINT, Pen, cut, sentence};
+use crate::render::text::{UNKNOWN, count, list, thousands};
+use crate::render::value::{place, what};
 use crate::top::model::{Model, Row, short};
 use crate::top::timeline::{Incident, SPAN_S};
 use chinwag_api::{LatestWrite, What, human};
@@ -108,7 +108,8 @@ impl Scale {
 
 /// Draws from line `first` to before line `last`. Where lines are few, the lists go first and the sentence last.
 pub(super) fn draw(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) -> u64 {
-    let y = super::verdict(pen, first, &model.verdict());
+    let verdict = model.verdict();
+    let y = sentence(pen, first, &verdict.heading, &verdict.line);
     let (rows, calm) = model.rows();
     let all = rows.len() + usize::from(!calm.is_empty());
     let left = last.saturating_sub(y);

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const TRIES_MAX: u32 = 1_000;
 
 /// The directory, and the runtime directory of its daemons.
-pub(super) struct Ground {
+pub(crate) struct Ground {
     dir: PathBuf,
     is_temporary: bool,
     pub(super) runtime: Runtime,
@@ -20,7 +20,7 @@ pub(super) struct Ground {
 
 impl Ground {
     /// The directory `dir`, or a temporary one. The daemons of a private lab have a runtime directory of their own.
-    pub(super) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
+    pub(crate) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
                 crate::daemon::check_utf8(dir)?;

@@ -1,6 +1,6 @@
 //! Progress bars, on a terminal only.
 
-use crate::commands::Context;
+use crate::context::Context;
 use chinwag_base::key::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use std::io::IsTerminal as _;

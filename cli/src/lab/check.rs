@@ -4,9 +4,11 @@
 //! longer than its budget is marked.
 
 use super::child::{self, Child};
-use super::{Context, Lab, POLL, STEP_TIMEOUT};
-use crate::output::Tone;
-use crate::{End, text};
+use super::{Lab, POLL, STEP_TIMEOUT};
+use crate::context::Context;
+use crate::exit::End;
+use crate::render::output::Tone;
+use crate::render::text;
 use chinwag_api::{
     CellQuery, Client, Content, Count, DhtCellQuery, DhtOp, DhtWrite, Exit, Failure, Kind, Member,
     MemberState, Outcome, Schema, WriteOp, WriteRequest, human,
@@ -16,7 +18,7 @@ use serde::Serialize;
 use std::time::{Duration, Instant};
 
 /// With two, nobody is left to confirm that the other is dead.
-pub(super) const DAEMONS_MIN: u8 = 3;
+pub(crate) const DAEMONS_MIN: u8 = 3;
 
 const AGREE_BUDGET: Duration = Duration::from_millis(1_000);
 const SUSPECT_BUDGET: Duration = Duration::from_millis(600);
@@ -79,7 +81,7 @@ struct Check<'a> {
 }
 
 /// Runs all steps, or up to the first that fails. The lab is stopped by the last of them.
-pub(super) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, End> {
+pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, End> {
     let daemons = lab.count;
     let mut check = Check { lab, context, step: Step::Agree, seen: Vec::new() };
     for step in STEPS {

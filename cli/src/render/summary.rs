@@ -3,7 +3,7 @@
 //! `chinwag top` and the web page show the same sentences. `web/page/verdicts.json` has a view and its sentences for every
 //! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
 
-use crate::text::{count, list, only_here, thousands};
+use super::text::{count, list, only_here, thousands};
 use chinwag_base::mark::{Mark, MarkKind};
 use serde::Deserialize;
 
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn every_view_of_the_fixture_has_its_sentences() {
-        let cases: Vec<Case> = serde_json::from_str(include_str!("web/page/verdicts.json")).unwrap();
+        let cases: Vec<Case> = serde_json::from_str(include_str!("../web/page/verdicts.json")).unwrap();
         for Case { case, view, heading, line } in cases {
             let verdict = verdict(&view);
             assert_eq!((verdict.heading, verdict.line), (heading, line), "{case}");

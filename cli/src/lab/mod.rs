@@ -4,22 +4,22 @@
 //! machines. None outlives the lab: each stops when its standard input ends, which the system ensures however the lab
 //! ends.
 
-mod check;
+pub(crate) mod check;
 mod child;
-mod ground;
+mod dir;
 mod page;
 
-use super::Context;
-use crate::output::Tone;
-use crate::process::Stop;
+use crate::context::Context;
+use crate::daemon;
+use crate::exit::End;
+use crate::render::output::Tone;
 use crate::web::Server;
-use crate::{End, daemon};
 use child::{Child, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
+pub(crate) use dir::Ground;
 use futures::future::try_join_all;
-use ground::Ground;
 use page::{Job, Remote};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Daemons in one lab. Each is a process with a few threads and up to 30 MB.
-const DAEMONS_MAX: u8 = 64;
+pub(crate) const DAEMONS_MAX: u8 = 64;
 /// How long a step may take before it counts as failed.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often daemons are asked while something is awaited. An answer costs well below a millisecond.
@@ -35,32 +35,6 @@ const POLL: Duration = Duration::from_millis(5);
 /// The first names; then node11, node12 and so on.
 const NAMES: [&str; 10] =
     ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta", "iota", "kappa"];
-
-/// Run a few daemons on this machine and watch them
-///
-/// They are separate processes that form an overlay on loopback. Kill or pause them, and see what the others do. Ctrl-C ends
-/// all of them and removes their data.
-#[derive(Debug, clap::Args)]
-pub(crate) struct LabArgs {
-    /// The number of daemons
-    #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
-    daemons: u8,
-    /// Prove that they work: write, read, kill -9, restart, stop one; then end and exit with 0 or 1
-    #[arg(long)]
-    check: bool,
-    /// With --check: go on after a step that failed
-    #[arg(long, requires = "check")]
-    keep_going: bool,
-    /// Serve a page on 127.0.0.1 that shows them, with buttons to write, pause, kill, and cut the overlay in two
-    #[arg(long, conflicts_with = "check")]
-    web: bool,
-    /// Keep their data in this directory, and find it there the next time
-    #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// How fast failures are detected: fast, lan or wan [default: lan]
-    #[arg(long, value_name = "PROFILE", value_parser = ["fast", "lan", "wan"])]
-    profile: Option<String>,
-}
 
 /// `lab --json`: once they agree.
 #[derive(Debug, Serialize)]
@@ -87,55 +61,8 @@ impl Schema for LabReply {
     const SCHEMA: &'static str = "chinwag.lab/1";
 }
 
-impl LabArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        if self.check && self.daemons < check::DAEMONS_MIN {
-            return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
-                .because("one member alone cannot declare another one down")
-                .hint("chinwag lab 3 --check")
-                .into());
-        }
-        let mut stop = Stop::new()?;
-        let mut lab = Lab::new(&self, context)?;
-        let result = tokio::select! {
-            result = self.work(&mut lab, context) => result,
-            () = stop.wait() => Ok(Exit::Yes),
-        };
-        // The daemons stop, also after an error; a second signal kills them.
-        let told = tokio::select! {
-            told = lab.stop() => told,
-            () = stop.wait() => lab.kill().await,
-        };
-        match result {
-            Ok(Exit::Yes) if !told => {
-                Err(Failure::new(Kind::CheckFailed, "a daemon did not end in time").into())
-            }
-            Err(End::Failure(failure)) => Err(lab.with_log(failure).into()),
-            other => other,
-        }
-    }
-
-    async fn work(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, End> {
-        if self.check {
-            return check::run(lab, context, self.keep_going).await;
-        }
-        lab.start(context, true).await?;
-        let statuses = lab.agreed(context.started + STEP_TIMEOUT).await?;
-        let (remote, jobs) = Remote::new();
-        if self.web {
-            let server = Server::bind(0).await?;
-            lab.tell_agreed(context, &statuses, Some(server.url()))?;
-            tokio::spawn(server.serve(remote.routes()));
-        } else {
-            lab.tell_agreed(context, &statuses, None)?;
-            drop(remote);
-        }
-        lab.follow(context, jobs).await
-    }
-}
-
 /// The daemons and their directories.
-struct Lab {
+pub(crate) struct Lab {
     ground: Ground,
     children: Vec<Child>,
     count: usize,
@@ -146,12 +73,25 @@ struct Lab {
 }
 
 impl Lab {
-    fn new(args: &LabArgs, context: &Context) -> Result<Self, Failure> {
-        // The daemons of a check are private: they take no names, and do not change which daemon is the default one.
-        let ground = Ground::new(args.dir.as_deref(), args.check, &context.runtime)?;
-        let count = usize::from(args.daemons);
-        let profile = args.profile.clone();
-        Ok(Lab { ground, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() })
+    /// A lab of `count` daemons, none of which runs yet.
+    pub(crate) fn new(count: usize, ground: Ground, profile: Option<String>) -> Self {
+        Lab { ground, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() }
+    }
+
+    /// Starts the daemons, waits until they agree, and prints their logs until all have ended.
+    pub(crate) async fn run(&mut self, context: &mut Context, with_page: bool) -> Result<Exit, End> {
+        self.start(context, true).await?;
+        let statuses = self.agreed(context.started + STEP_TIMEOUT).await?;
+        let (remote, jobs) = Remote::new();
+        if with_page {
+            let server = Server::bind(0).await?;
+            self.tell_agreed(context, &statuses, Some(server.url()))?;
+            tokio::spawn(server.serve(remote.routes()));
+        } else {
+            self.tell_agreed(context, &statuses, None)?;
+            drop(remote);
+        }
+        self.follow(context, jobs).await
     }
 
     /// Starts the first, then all others at once, which join by its invite.
@@ -303,7 +243,7 @@ impl Lab {
     }
 
     /// Stops all, and kills those that take too long. Returns whether all ended by themselves.
-    async fn stop(&mut self) -> bool {
+    pub(crate) async fn stop(&mut self) -> bool {
         for child in &self.children {
             child.ask_to_end();
         }
@@ -315,7 +255,7 @@ impl Lab {
         in_time
     }
 
-    async fn kill(&mut self) -> bool {
+    pub(crate) async fn kill(&mut self) -> bool {
         for child in &mut self.children {
             child.kill().await;
         }
@@ -323,7 +263,7 @@ impl Lab {
     }
 
     /// The failure with the last lines of the daemons' logs, which may say why.
-    fn with_log(&mut self, mut failure: Failure) -> Failure {
+    pub(crate) fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
         let lines: Vec<String> =

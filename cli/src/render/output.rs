@@ -1,7 +1,7 @@
 //! The one module that writes: data to standard output, messages to standard error.
 
-use crate::called::Called;
-use crate::text::{Side, table};
+use super::text::{Side, table};
+use crate::invocation::Called;
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
 use chinwag_os::stdio::wait_for_stdout_close;

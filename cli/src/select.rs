@@ -4,11 +4,11 @@
 //! directory, which is the one that `chinwag up` starts: a second overlay or a lab beside it changes nothing for it.
 //! Daemons of this user come before those of others, of which root can ask all.
 
-use crate::args::Global;
 use crate::daemon;
 use crate::nearest::nearest;
 use chinwag_api::runtime::{Entry, Runtime, RuntimeError};
 use chinwag_api::{Client, Failure, Kind};
+use chinwag_base::{Name, OverlayName};
 use std::path::{Path, PathBuf};
 
 /// Files that an error lists; more would hide what to do.
@@ -16,31 +16,44 @@ const PASSED_SHOWN_MAX: usize = 5;
 /// Daemons that an error names; a lab has up to 64.
 const NAMED_MAX: usize = 8;
 
+/// The environment variable for `-n`.
+pub(crate) const NAME_ENV: &str = "CHINWAG_NAME";
+/// The environment variable for `-o`.
+pub(crate) const OVERLAY_ENV: &str = "CHINWAG_OVERLAY";
+
+/// The values of `-n`, `-o` and `--socket`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Selector {
+    pub(crate) name: Option<Name>,
+    pub(crate) overlay: Option<OverlayName>,
+    pub(crate) socket: Option<PathBuf>,
+}
+
 /// The daemon that the flags choose, or the default one.
 ///
 /// # Errors
 /// No daemon runs, none fits the flags, or several do and none is the default.
-pub(crate) fn daemon(global: &Global, runtime: &Runtime) -> Result<Client, Failure> {
-    find(global, runtime)?.ok_or_else(|| none_runs(runtime))
+pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, Failure> {
+    find(selector, runtime)?.ok_or_else(|| none_runs(runtime))
 }
 
 /// Like [`daemon`], but `None` where no daemon runs.
 ///
 /// # Errors
 /// No daemon fits the flags, or several do and none is the default.
-pub(crate) fn find(global: &Global, runtime: &Runtime) -> Result<Option<Client>, Failure> {
-    if let Some(socket) = &global.socket {
+pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Client>, Failure> {
+    if let Some(socket) = &selector.socket {
         return Ok(Some(Client::new(socket)));
     }
     let mut running = Vec::new();
     for live in runtime.list_all()? {
-        let (fit, rest): (Vec<Entry>, _) = live.into_iter().partition(|entry| fits(entry, global));
+        let (fit, rest): (Vec<Entry>, _) = live.into_iter().partition(|entry| fits(entry, selector));
         if !fit.is_empty() {
-            return one_of(fit, global).map(|entry| Some(Client::new(entry.socket)));
+            return one_of(fit, selector).map(|entry| Some(Client::new(entry.socket)));
         }
         running.extend(rest);
     }
-    if running.is_empty() { Ok(None) } else { Err(none_fits(global, &running)) }
+    if running.is_empty() { Ok(None) } else { Err(none_fits(selector, &running)) }
 }
 
 /// The daemon that runs on this data directory, if one does. A directory that is named, by a flag or by the environment
@@ -61,23 +74,23 @@ pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, 
 /// # Errors
 /// Several daemons without an overlay run, or the runtime directory cannot be read.
 pub(crate) fn find_to_enter(
-    global: &Global,
+    selector: &Selector,
     data: Option<&Path>,
     runtime: &Runtime,
 ) -> Result<Option<Client>, Failure> {
     if let Some(data) = data {
         return find_at(data, runtime);
     }
-    match find(global, runtime) {
+    match find(selector, runtime) {
         // `-n` names the daemon to make.
         Err(failure) if failure.kind == Kind::Unreachable => Ok(None),
-        Err(failure) if failure.kind == Kind::Ambiguous && global.overlay.is_none() => {
+        Err(failure) if failure.kind == Kind::Ambiguous && selector.overlay.is_none() => {
             let mut free = runtime.list()?.live;
-            free.retain(|entry| entry.overlay.is_none() && fits(entry, global));
+            free.retain(|entry| entry.overlay.is_none() && fits(entry, selector));
             if free.is_empty() {
                 Ok(None)
             } else {
-                one_of(free, global).map(|entry| Some(Client::new(entry.socket)))
+                one_of(free, selector).map(|entry| Some(Client::new(entry.socket)))
             }
         }
         found => found,
@@ -90,42 +103,42 @@ pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
     running.find(|entry| entry.socket == daemon.socket()).map(|entry| entry.data)
 }
 
-fn fits(entry: &Entry, global: &Global) -> bool {
-    global.name.as_ref().is_none_or(|name| entry.name == *name)
-        && global.overlay.as_ref().is_none_or(|overlay| entry.overlay_name.as_ref() == Some(overlay))
+fn fits(entry: &Entry, selector: &Selector) -> bool {
+    selector.name.as_ref().is_none_or(|name| entry.name == *name)
+        && selector.overlay.as_ref().is_none_or(|overlay| entry.overlay_name.as_ref() == Some(overlay))
 }
 
 /// The only one, or the one in the default data directory.
-fn one_of(mut fit: Vec<Entry>, global: &Global) -> Result<Entry, Failure> {
+fn one_of(mut fit: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
     if fit.len() > 1 {
         let default = daemon::default_dir().ok().and_then(|data| data.canonicalize().ok());
         match default.and_then(|data| fit.iter().position(|entry| entry.data == data)) {
             Some(at) => return Ok(fit.swap_remove(at)),
-            None => return Err(several(&fit, global)),
+            None => return Err(several(&fit, selector)),
         }
     }
     Ok(fit.pop().expect("an entry, because the caller has found one"))
 }
 
-fn several(fit: &[Entry], global: &Global) -> Failure {
+fn several(fit: &[Entry], selector: &Selector) -> Failure {
     let first = &fit[0];
-    let of = global.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
+    let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
     let message = format!("{} daemons{of} are running ({}); pick one with -n", fit.len(), names(fit));
     let failure = Failure::new(Kind::Ambiguous, message).hint(format!("chinwag -n {} …", first.name));
     // An overlay chooses only if one daemon here belongs to it.
     let of_overlay = |entry: &Entry| fit.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
     match &first.overlay_name {
         Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag -o {overlay} …")),
-        _ => failure.hint(format!("export CHINWAG_NAME={}", first.name)),
+        _ => failure.hint(format!("export {NAME_ENV}={}", first.name)),
     }
 }
 
-fn none_fits(global: &Global, running: &[Entry]) -> Failure {
-    let named = global.name.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
-    let of = global.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
+fn none_fits(selector: &Selector, running: &[Entry]) -> Failure {
+    let named = selector.name.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
+    let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
     let failure = Failure::new(Kind::Unreachable, format!("no daemon{named}{of} is running"))
         .because(format!("running: {}", names(running)));
-    let wanted = global.name.as_ref().map_or("", |name| name.as_str());
+    let wanted = selector.name.as_ref().map_or("", |name| name.as_str());
     let near = nearest(wanted, running.iter().map(|entry| entry.name.as_str()));
     failure.hint(format!("chinwag -n {} …", near.unwrap_or(running[0].name.as_str())))
 }

@@ -1,8 +1,8 @@
 //! One daemon of a lab, as a process.
 
 use super::POLL;
-use super::ground::Ground;
-use crate::text;
+use super::dir::Ground;
+use crate::render::text;
 use chinwag_api::runtime::{Entry, RUNTIME_DIR_ENV, Runtime};
 use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::NodeId;

@@ -1,13 +1,11 @@
 //! The command line.
 
-use crate::called::Called;
+mod hints;
+
 use crate::commands;
-use crate::complete;
-use crate::guess;
-use crate::output::Color;
-use chinwag_base::{Name, OverlayName};
+use crate::context::Global;
+use crate::invocation::Called;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use std::path::PathBuf;
 
 /// Ask a chinwag daemon, or run one.
 ///
@@ -21,46 +19,6 @@ pub(crate) struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
-}
-
-/// Flags of every command.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct Global {
-    /// Ask the daemon of this name. `init` and `join` give it to a new daemon
-    // `up` has a flag of the same name, which then is the new daemon's name.
-    #[arg(short, long, global = true, value_name = "NAME", env = "CHINWAG_NAME", add = complete::daemons())]
-    pub(crate) name: Option<Name>,
-    /// Ask the daemon that belongs to this overlay
-    // Not `overlay`, which is the name that `init` gives.
-    #[arg(
-        id = "in_overlay",
-        short = 'o',
-        long = "overlay",
-        global = true,
-        value_name = "OVERLAY",
-        env = "CHINWAG_OVERLAY"
-    )]
-    #[arg(add = complete::overlays())]
-    pub(crate) overlay: Option<OverlayName>,
-    /// Ask the daemon that listens on this socket
-    #[arg(long, global = true, value_name = "PATH")]
-    pub(crate) socket: Option<PathBuf>,
-    /// Answer with one JSON object; `watch`, `logs` and `export` with one a line. Errors are JSON on standard error
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
-    /// When to colour; NO_COLOR is respected
-    #[arg(
-        long,
-        global = true,
-        value_enum,
-        value_name = "WHEN",
-        default_value_t,
-        hide_possible_values = true
-    )]
-    pub(crate) color: Color,
-    /// For the commands that are suggested.
-    #[arg(skip)]
-    pub(crate) called: Called,
 }
 
 /// The commands, in the order of the help.
@@ -155,7 +113,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
 impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
-        let matches = Cli::grouped().try_get_matches().unwrap_or_else(|error| guess::explained(error).exit());
+        let matches = Cli::grouped().try_get_matches().unwrap_or_else(|error| hints::explained(error).exit());
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.global.called = Called::new(&matches);
         cli

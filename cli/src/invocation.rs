@@ -60,6 +60,12 @@ impl Called {
         }
     }
 
+    /// Replaces the paths of the program, which depend on the machine.
+    #[cfg(test)]
+    pub(crate) fn installed_at(self, program: &str, program_for_root: &str) -> Self {
+        Called { program: program.into(), program_for_root: program_for_root.into(), ..self }
+    }
+
     /// Whether a daemon was chosen by a flag other than its name.
     pub(crate) fn chooses(&self) -> bool {
         !self.chooses.is_empty()
@@ -140,41 +146,6 @@ pub(crate) fn quoted(word: &OsStr) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Cli;
-
-    fn called(line: &str) -> Called {
-        let matches = Cli::grouped().try_get_matches_from(line.split_whitespace()).unwrap();
-        Called { program: PROGRAM.into(), program_for_root: "/opt/chinwag".into(), ..Called::new(&matches) }
-    }
-
-    #[test]
-    fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
-        for line in ["chinwag -n beta get x", "chinwag get x -n beta", "chinwag get --name=beta x"] {
-            assert_eq!(called(line).spell("chinwag get y"), "chinwag -n beta get y", "{line}");
-        }
-        let beta = called("chinwag -n beta status");
-        assert_eq!(
-            beta.spell("chinwag export > FILE && chinwag up"),
-            "chinwag -n beta export > FILE && chinwag -n beta up"
-        );
-        assert_eq!(beta.spell("see who is up: chinwag members"), "see who is up: chinwag -n beta members");
-        assert_eq!(beta.spell("chinwag lab 3"), "chinwag lab 3");
-        assert_eq!(beta.spell("chinwag -n alpha …"), "chinwag -n alpha …");
-        assert_eq!(beta.spell("chinwag doctor on another member"), "chinwag doctor on another member");
-        assert_eq!(beta.spell("copy what `chinwag invite` printed"), "copy what `chinwag invite` printed");
-        assert_eq!(beta.spell("sudo chinwag …"), "sudo /opt/chinwag …");
-
-        let home = called("chinwag -o home get x");
-        assert_eq!(home.spell("chinwag members"), "chinwag -o home members");
-        let data = called("chinwag init home --data a/b");
-        assert_eq!(
-            data.spell("chinwag up -d && chinwag invite"),
-            "chinwag up --data a/b -d && chinwag invite"
-        );
-        assert_eq!(data.spell("chinwag up --data DIR -d"), "chinwag up --data DIR -d");
-        assert!(home.chooses() && !data.chooses(), "`home` is the overlay to found");
-        assert_eq!(called("chinwag get x").spell("chinwag get y"), "chinwag get y");
-    }
 
     #[test]
     fn words_are_quoted_for_a_shell() {

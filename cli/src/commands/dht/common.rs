@@ -1,0 +1,63 @@
+//! Flags and output that the DHT's commands share.
+
+use super::trace;
+use crate::commands::write::or_try;
+use crate::context::Context;
+use crate::duration;
+use crate::exit::End;
+use crate::render::{text, time};
+use chinwag_api::{DhtWritten, Exit, Failure, human};
+use std::time::Duration;
+
+/// Prints the outcome of a write.
+pub(super) fn written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit, End> {
+    if context.out.json(reply)? {
+        return Ok(Exit::Yes);
+    }
+    let until = reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::moment(at)));
+    let (owners, took) = (text::count(reply.owners, "owner"), human::duration_ms(reply.took_ms));
+    context.out.line(&format!("{what} · on {} of {owners} after {took}{until}", reply.holders))?;
+    for line in trace::lines(&reply.trace) {
+        context.out.say(&line)?;
+    }
+    Ok(Exit::Yes)
+}
+
+/// Adds a search as a hint to a missing key.
+pub(super) fn or_find(failure: Failure, key: &str) -> Failure {
+    or_try(failure, &format!("chinwag dht find {key} --trace"))
+}
+
+/// How long a record is kept; for ever without a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Expires(Option<Duration>);
+
+impl Expires {
+    pub(super) fn ms(self) -> Option<u64> {
+        self.0.map(duration::to_ms)
+    }
+}
+
+/// A duration up to a year, or `never`.
+pub(super) fn expires(text: &str) -> Result<Expires, String> {
+    match text {
+        "never" => Ok(Expires(None)),
+        life => {
+            duration::record_life(life).map(|life| Expires(Some(life))).map_err(|e| format!("{e}, or never"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_expires_after_a_time_or_never() {
+        assert_eq!(expires("1d12h").map(Expires::ms), Ok(Some(129_600_000)));
+        assert_eq!(expires("never").map(Expires::ms), Ok(None));
+        for bad in ["", "soon", "0s", "366d", "-1d"] {
+            assert!(expires(bad).unwrap_err().ends_with("or never"), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+use crate::context::Context;
+use crate::exit::End;
+use crate::lab::{DAEMONS_MAX, Ground, Lab, check};
+use crate::process::Stop;
+use chinwag_api::{Exit, Failure, Kind};
+use std::path::PathBuf;
+
+/// Run a few daemons on this machine and watch them
+///
+/// They are separate processes that form an overlay on loopback. Kill or pause them, and see what the others do. Ctrl-C ends
+/// all of them and removes their data.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LabArgs {
+    /// The number of daemons
+    #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
+    daemons: u8,
+    /// Prove that they work: write, read, kill -9, restart, stop one; then end and exit with 0 or 1
+    #[arg(long)]
+    check: bool,
+    /// With --check: go on after a step that failed
+    #[arg(long, requires = "check")]
+    keep_going: bool,
+    /// Serve a page on 127.0.0.1 that shows them, with buttons to write, pause, kill, and cut the overlay in two
+    #[arg(long, conflicts_with = "check")]
+    web: bool,
+    /// Keep their data in this directory, and find it there the next time
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// How fast failures are detected: fast, lan or wan [default: lan]
+    #[arg(long, value_name = "PROFILE", value_parser = ["fast", "lan", "wan"])]
+    profile: Option<String>,
+}
+
+impl LabArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+        if self.check && self.daemons < check::DAEMONS_MIN {
+            return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
+                .because("one member alone cannot declare another one down")
+                .hint("chinwag lab 3 --check")
+                .into());
+        }
+        let mut stop = Stop::new()?;
+        // The daemons of a check are private: they take no names, and do not change which daemon is the default one.
+        let dir = Ground::new(self.dir.as_deref(), self.check, &context.runtime)?;
+        let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());
+        let result = tokio::select! {
+            result = self.work(&mut lab, context) => result,
+            () = stop.wait() => Ok(Exit::Yes),
+        };
+        // The daemons stop, also after an error; a second signal kills them.
+        let told = tokio::select! {
+            told = lab.stop() => told,
+            () = stop.wait() => lab.kill().await,
+        };
+        match result {
+            Ok(Exit::Yes) if !told => {
+                Err(Failure::new(Kind::CheckFailed, "a daemon did not end in time").into())
+            }
+            Err(End::Failure(failure)) => Err(lab.with_log(failure).into()),
+            other => other,
+        }
+    }
+
+    async fn work(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, End> {
+        if self.check {
+            return check::run(lab, context, self.keep_going).await;
+        }
+        lab.run(context, self.web).await
+    }
+}

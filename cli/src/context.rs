@@ -1,0 +1,88 @@
+//! The global flags, and the context in which every command runs.
+
+use crate::complete;
+use crate::invocation::Called;
+use crate::render::output::{Color, Output};
+use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Client, Failure};
+use chinwag_base::{Name, OverlayName};
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// Flags of every command.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct Global {
+    /// Ask the daemon of this name. `init` and `join` give it to a new daemon
+    // `up` has a flag of the same name, which then is the new daemon's name.
+    #[arg(short, long, global = true, value_name = "NAME", env = NAME_ENV, add = complete::daemons())]
+    pub(crate) name: Option<Name>,
+    /// Ask the daemon that belongs to this overlay
+    // Not `overlay`, which is the name that `init` gives.
+    #[arg(
+        id = "in_overlay",
+        short = 'o',
+        long = "overlay",
+        global = true,
+        value_name = "OVERLAY",
+        env = OVERLAY_ENV
+    )]
+    #[arg(add = complete::overlays())]
+    pub(crate) overlay: Option<OverlayName>,
+    /// Ask the daemon that listens on this socket
+    #[arg(long, global = true, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
+    /// Answer with one JSON object; `watch`, `logs` and `export` with one a line. Errors are JSON on standard error
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    /// When to colour; NO_COLOR is respected
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        value_name = "WHEN",
+        default_value_t,
+        hide_possible_values = true
+    )]
+    pub(crate) color: Color,
+    /// For the commands that are suggested.
+    #[arg(skip)]
+    pub(crate) called: Called,
+}
+
+impl Global {
+    /// The flags that select a daemon.
+    pub(crate) fn selector(&self) -> Selector {
+        Selector { name: self.name.clone(), overlay: self.overlay.clone(), socket: self.socket.clone() }
+    }
+}
+
+/// The flags, the runtime directory and the output of a command.
+pub(crate) struct Context {
+    pub(crate) global: Global,
+    pub(crate) runtime: Runtime,
+    pub(crate) out: Output,
+    /// When the process started, for the times that are shown.
+    pub(crate) started: Instant,
+}
+
+impl Context {
+    /// Whether a person at a terminal can answer a question.
+    pub(crate) fn can_ask(&self) -> bool {
+        use std::io::IsTerminal as _;
+        !self.out.is_json() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    }
+
+    /// Asks a question to which the default answer is no.
+    pub(crate) fn confirm(&mut self, question: &str) -> std::io::Result<bool> {
+        self.out.prose(&format!("{question} [y/N]"))?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    }
+
+    /// A client of the daemon that the flags choose, or of the default one.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        select::daemon(&self.global.selector(), &self.runtime)
+    }
+}

@@ -1,0 +1,37 @@
+//! API values for the tests of several modules.
+
+use chinwag_api::{Change, DhtAsked, DhtVerdict, What};
+use chinwag_base::NodeId;
+
+pub(crate) fn id() -> NodeId {
+    NodeId::from_bytes([7; 32])
+}
+
+/// A change without the things that most changes don't have.
+pub(crate) fn change(key: &str, what: What, origin: &str) -> Change {
+    Change {
+        at_unix_ms: u64::MAX,
+        key: key.into(),
+        field: Vec::new(),
+        what,
+        origin: origin.into(),
+        age_ms: 0,
+        was: vec![],
+        concurrent: false,
+        beside: Vec::new(),
+        position: None,
+    }
+}
+
+pub(crate) fn asked(name: &str, rank: u64, verdict: DhtVerdict) -> DhtAsked {
+    DhtAsked {
+        name: name.into(),
+        id: id(),
+        rank,
+        owner: true,
+        after_us: 0,
+        took_us: Some(1_000),
+        verdict,
+        why: None,
+    }
+}

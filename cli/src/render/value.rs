@@ -1,0 +1,51 @@
+//! Keys, values and changes on one line, escaped for a terminal.
+
+use super::text;
+use chinwag_api::{Bytes, Content, What, human};
+use chinwag_base::key::printable;
+
+/// A key, or a field of it, for messages: `key[field][field]`.
+pub(crate) fn place(key: &str, field: &[String]) -> String {
+    let fields: String = field.iter().map(|name| format!("[{}]", printable(name))).collect();
+    format!("{}{fields}", printable(key))
+}
+
+/// A value on one line, cut at 200 characters.
+pub(crate) fn shown(value: &Bytes) -> String {
+    const CHARS_MAX: usize = 200;
+    let text = value.to_string();
+    match text.char_indices().nth(CHARS_MAX) {
+        Some((at, _)) => format!("{}…\" ({})", &text[..at], human::size(value.as_bytes().len() as u64)),
+        None => text,
+    }
+}
+
+/// A content on one line.
+pub(crate) fn summary(content: &Content) -> String {
+    match content {
+        Content::Register { value, siblings } if siblings.len() > 1 => {
+            format!("{} ({} versions)", shown(value), siblings.len())
+        }
+        Content::Register { value, .. } => shown(value),
+        Content::Counter { count } => count.to_string(),
+        Content::Set { elements } => text::values(elements),
+        Content::Flag { .. } => "on".into(),
+        Content::Map { fields } => text::count(fields.len() as u64, "field"),
+        Content::Conflict { .. } => "…".into(),
+    }
+}
+
+/// The value after a change.
+pub(crate) fn what(what: &What) -> String {
+    let value = |value: &Bytes| shown(value);
+    match what {
+        What::Set { value: v }
+        | What::Merge { value: v }
+        | What::Add { value: v }
+        | What::Rm { value: v } => value(v),
+        What::Del {} => text::UNKNOWN.into(),
+        What::Enable {} => "on".into(),
+        What::Disable {} => "off".into(),
+        What::Incr { by, count } => format!("{count} ({:+})", by.0),
+    }
+}

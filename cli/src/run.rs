@@ -1,0 +1,112 @@
+//! Runs a parsed command line, and turns its result into an exit code.
+
+use crate::args::{Cli, Command};
+use crate::context::Context;
+use crate::daemon;
+use crate::exit::End;
+use crate::render::output::Output;
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Exit, Failure, Kind};
+use clap::CommandFactory as _;
+use std::process::ExitCode;
+use std::time::Instant;
+
+/// Runs a command from its arguments to its exit code.
+pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
+    let Cli { global, command } = cli;
+    let mut out = Output::standard(global.json, global.color, global.called.clone());
+    if let Command::Up(args) = command {
+        if global.called.chooses() {
+            return finish(Err(args.chooses(global.overlay.as_ref()).into()), &mut out);
+        }
+        // A daemon brings its own runtime.
+        return daemon::run(&args.daemon);
+    }
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            let failure =
+                Failure::new(Kind::Permission, "the system gives no event queue").because(error.to_string());
+            return finish(Err(failure.into()), &mut out);
+        }
+    };
+    let mut context = Context { global, runtime: Runtime::of_user(), out, started };
+    let result = runtime.block_on(dispatch(command, &mut context));
+    finish(result, &mut context.out)
+}
+
+/// Runs a command that asks a daemon.
+pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, End> {
+    match command {
+        Command::Up(_) => unreachable!("`run` takes it, because a daemon brings its own runtime"),
+        Command::Stop(args) => args.run(context).await,
+        Command::Restart(args) => args.run(context).await,
+        Command::Lab(args) => args.run(context).await,
+        Command::Init(args) => args.run(context).await,
+        Command::Invite(args) => args.run(context).await,
+        Command::Join(args) => args.run(context).await,
+        Command::Leave(args) => args.run(context).await,
+        Command::Status(args) => args.run(context).await,
+        Command::Logs(args) => while_read(context.out.closed(), args.run(context)).await,
+        Command::Wait(args) => args.run(context).await,
+        Command::Top(args) => args.run(context).await,
+        Command::Members(args) => args.run(context).await,
+        Command::Explain(args) => args.run(context).await,
+        Command::Reach(args) => args.run(context).await,
+        Command::Web(args) => args.run(context).await,
+        Command::Doctor(args) => args.run(context).await,
+        Command::Check(args) => args.run(context).await,
+        Command::Diff(args) => args.run(context).await,
+        Command::Trace(args) => args.run(context).await,
+        Command::Evict(args) => args.run(context).await,
+        Command::Grant(args) => args.run(context).await,
+        Command::Grants(args) => args.run(context).await,
+        Command::Root(args) => args.run(context).await,
+        Command::Compact(args) => args.run(context).await,
+        Command::Set(args) => args.run(context).await,
+        Command::Get(args) => args.run(context).await,
+        Command::Del(args) => args.run(context).await,
+        Command::Incr(args) => args.run(context).await,
+        Command::Add(args) => args.run(context).await,
+        Command::Rm(args) => args.run(context).await,
+        Command::Enable(args) => args.run(context).await,
+        Command::Disable(args) => args.run(context).await,
+        Command::Batch(args) => args.run(context).await,
+        Command::Keys(args) => args.run(context).await,
+        Command::Export(args) => args.run(context).await,
+        Command::Import(args) => args.run(context).await,
+        Command::Snapshots(args) => args.run(context).await,
+        Command::Restore(args) => args.run(context).await,
+        Command::Watch(args) => while_read(context.out.closed(), args.run(context)).await,
+        Command::Dht(args) => args.run(context).await,
+        Command::Completions(args) => args.run(context).await,
+        Command::Man(args) => args.run(Cli::command(), context),
+        Command::Version(args) => args.run(context).await,
+    }
+}
+
+/// Runs a command that streams, until its output is `closed`.
+async fn while_read(
+    closed: impl Future<Output = ()>,
+    command: impl Future<Output = Result<Exit, End>>,
+) -> Result<Exit, End> {
+    tokio::select! {
+        biased;
+        ended = command => ended,
+        () = closed => Err(End::ReaderGone),
+    }
+}
+
+/// Tells how a command ended, and makes its exit code.
+pub(crate) fn finish(result: Result<Exit, End>, out: &mut Output) -> ExitCode {
+    let exit = match result {
+        Ok(exit) | Err(End::Told(exit)) => exit,
+        Err(End::ReaderGone) => Exit::Yes,
+        Err(End::Failure(failure)) => {
+            // If standard error is closed too, the exit code is all that is left to say.
+            let _ = out.failure(&failure);
+            failure.exit()
+        }
+    };
+    ExitCode::from(exit.code())
+}

@@ -1,0 +1,288 @@
+//! `members`, `explain` and `reach`.
+
+use super::*;
+
+fn member(name: &str, state: MemberState) -> Member {
+    let member = serde_json::json!({
+        "name": name, "id": id(), "self": name == "beta", "state": state, "incarnation": 1, "generation": "1",
+        "digest": "9c1fa07e000000000000000000000000", "addresses": ["/ip4/127.0.0.1/tcp/7171"],
+    });
+    serde_json::from_value(member).unwrap()
+}
+
+#[tokio::test]
+async fn members_are_sorted_and_cannot_steer_the_terminal() {
+    let suspect = Member {
+        phi: Some(5.1),
+        incarnation: 3,
+        rtt_ms: Some(0.5),
+        heard_ms: Some(2900),
+        behind: Some(12),
+        suspected_by: vec!["beta".into(), "al\u{1b}[2Jpha".into()],
+        down_in_ms: Some(1800),
+        ..member("gamma", MemberState::Suspect)
+    };
+    let members = Members {
+        former: vec![],
+        members: vec![
+            suspect,
+            member("zoe\u{1b}[31m", MemberState::Alive),
+            member("beta", MemberState::Alive),
+        ],
+        problems: vec![],
+        probe_loss: None,
+    };
+    let world = World::of(move |_| Says::yes(&members));
+    let out = "\
+NAME           STATE      φ  INC     RTT  HEARD  BEHIND  DIGEST    ADDRESS
+beta *         alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
+gamma          suspect  5.1    3  0.5 ms  2.9 s      12  9c1fa07e  127.0.0.1:7171
+zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
+";
+    let err = "gamma is suspected by beta and al\\u{1b}[2Jpha; down in 1.8 s unless it answers.\n";
+    assert_eq!(world.chinwag(&["members"]).await, ran(0, out, err));
+    let json = world.chinwag(&["members", "--json"]).await;
+    assert!(
+        json.out.starts_with(r#"{"schema":"chinwag.members/1","members":[{"name":"beta""#),
+        "{}",
+        json.out
+    );
+    assert_eq!((json.out.lines().count(), json.err.as_str()), (1, ""));
+}
+
+#[tokio::test]
+async fn members_show_the_address_in_use_and_trouble_elsewhere() {
+    let in_use = Some("/ip4/192.168.1.5/tcp/7171".parse().unwrap());
+    let offline = "this machine seems to be offline: no member has answered for 12.0 s";
+    let members = Members {
+        former: vec![],
+        members: vec![
+            member("beta", MemberState::Alive),
+            Member { address: in_use, health: Some("disk_full".into()), ..member("cy", MemberState::Alive) },
+        ],
+        problems: vec![Problem { kind: "offline".into(), message: offline.into() }],
+        probe_loss: None,
+    };
+    let world = World::of(move |_| Says::yes(&members));
+    let out = "\
+NAME    STATE  HEALTH     φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
+beta *  alive             –    1    –      –       –  9c1fa07e  127.0.0.1:7171
+cy      alive  disk full  –    1    –      –       –  9c1fa07e  192.168.1.5:7171
+";
+    assert_eq!(world.chinwag(&["members"]).await, ran(0, out, &format!("! {offline}\n")));
+}
+
+#[tokio::test]
+async fn members_are_chosen_by_state_and_tag() {
+    let tags = |tags: &[(&str, &str)]| tags.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
+    let members = Members {
+        former: vec![],
+        members: vec![
+            Member { tags: tags(&[("role", "db"), ("zone", "a")]), ..member("beta", MemberState::Alive) },
+            Member {
+                tags: tags(&[("role", "db"), ("x", "\u{1b}[2J")]),
+                rto_ms: Some(21.0),
+                stall_ms: Some(300),
+                ..member("gamma", MemberState::Down)
+            },
+            member("delta", MemberState::Alive),
+        ],
+        problems: vec![],
+        probe_loss: Some(0.02),
+    };
+    let world = World::of(move |_| Says::yes(&members));
+    let out = "\
+NAME   STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS         TAGS
+gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role=db x=\\u{1b}[2J
+";
+    assert_eq!(world.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, ran(0, out, ""));
+    let both = world.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;
+    assert!(both.out.contains("beta") && !both.out.contains("gamma"), "{}", both.out);
+    let none = world.chinwag(&["members", "--state", "suspect"]).await;
+    assert_eq!(none, ran(1, "", "no member matches\n"));
+    let none = world.chinwag(&["members", "--state", "suspect", "--json"]).await;
+    assert_eq!(
+        (none.exit.as_str(), none.out.as_str()),
+        ("1", "{\"schema\":\"chinwag.members/1\",\"members\":[],\"probe_loss\":0.02}\n")
+    );
+    let more = world.chinwag(&["members", "--verbose", "--state", "down"]).await;
+    assert!(more.out.lines().nth(1).unwrap().contains("21 ms  300 ms  12D3"), "{}", more.out);
+    assert_eq!(more.err, "2.0 % of this daemon's pings to live members fail.\n");
+}
+
+#[tokio::test]
+async fn one_living_member_is_the_first() {
+    let gone = Arc::new(Mutex::new(false));
+    let is_gone = gone.clone();
+    let offline = Problem { kind: "offline".into(), message: "this machine seems to be offline".into() };
+    let world = World::of(move |_| {
+        let is_gone = *is_gone.lock().unwrap();
+        let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
+        let members = [("gamma", MemberState::Alive), ("beta", MemberState::Alive), ("alpha", state)];
+        Says::yes(&Members {
+            former: vec![],
+            members: members.map(|(name, state)| member(name, state)).to_vec(),
+            problems: is_gone.then(|| offline.clone()).into_iter().collect(),
+            probe_loss: None,
+        })
+    });
+    assert_eq!(world.chinwag(&["members", "--first"]).await, ran(1, "alpha\n", ""));
+    *gone.lock().unwrap() = true;
+    let warning = "! this machine seems to be offline\n";
+    assert_eq!(world.chinwag(&["members", "--first"]).await, ran(0, "beta\n", warning));
+    assert_eq!(world.chinwag(&["members", "--first", "--tag", "role=db"]).await, ran(1, "", warning));
+}
+
+#[tokio::test]
+async fn a_verdict_is_explained() {
+    let clue = |first_ms, last_ms, times, what| Clue { first_ms, last_ms, times, what };
+    let found = |by: &str, found: &str| ClueKind::Found { by: by.into(), found: found.into() };
+    let accused = |state, phi| ClueKind::Accused { state, by: "beta".into(), phi };
+    let explained = Explained {
+        member: Member {
+            phi: Some(5.1),
+            suspected_by: vec!["beta".into()],
+            down_in_ms: Some(1800),
+            ..member("gamma", MemberState::Suspect)
+        },
+        phi_down: 8.0,
+        problems: vec![],
+        evidence: vec![
+            clue(6_300, 2_100, 4, ClueKind::Unanswered { rto_ms: 120.0 }),
+            clue(6_200, 6_200, 1, ClueKind::Asked { members: vec!["beta".into(), "de\u{1b}lta".into()] }),
+            clue(6_100, 1_200, 3, found("beta", "silent")),
+            clue(6_000, 6_000, 1, found("delta", "refused")),
+            clue(5_000, 5_000, 1, accused(MemberState::Suspect, 1.2)),
+            clue(900, 900, 1, accused(MemberState::Down, 8.0)),
+            clue(20, 20, 1, ClueKind::Alive { incarnation: 4 }),
+        ],
+    };
+    let world = World::of(move |request| {
+        assert_eq!(request.path, "/v1/explain/gam%20ma");
+        Says::yes(&explained)
+    });
+    let out = "\
+gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it is down.
+           AGO  WHAT
+6.3 s to 2.1 s  did not answer a ping within 120 ms, 4 times
+         6.2 s  beta and de\\u{1b}lta were asked to ping it
+6.1 s to 1.2 s  beta got no answer from it, 3 times
+         6.0 s  delta found that nothing listens at its address
+         5.0 s  suspected by beta (φ 1.2)
+        900 ms  declared down by beta (φ 8.0)
+         20 ms  confirmed that it is alive (incarnation 4)
+";
+    assert_eq!(world.chinwag(&["explain", "gam ma"]).await.out, out);
+}
+
+#[tokio::test]
+async fn an_explanation_begins_with_its_conclusion() {
+    let clue = |last_ms, what| Clue { first_ms: last_ms, last_ms, times: 1, what };
+    let not_reached = |why: &str| clue(900, ClueKind::NotReached { why: why.into() });
+    let earlier = [clue(9_000, ClueKind::Broken), clue(8_000, ClueKind::Answered)];
+    let gone = clue(800, ClueKind::Accused { state: MemberState::Down, by: "beta".into(), phi: 8.0 });
+    let offline = Problem { kind: "offline".into(), message: "no answer".into() };
+    let down = Member { heard_ms: Some(2_100), ..member("cy", MemberState::Down) };
+    let silent = Member { phi: Some(20.6), heard_ms: Some(15_100), ..member("cy", MemberState::Alive) };
+    for (member, problems, why, conclusion) in [
+        (
+            down.clone(),
+            vec![],
+            "refused",
+            "cy is down, heard 2.1 s ago: its machine answers, but no daemon runs there (stopped or crashed).",
+        ),
+        (
+            down,
+            vec![],
+            "timed_out",
+            "cy is down, heard 2.1 s ago: nothing answers at its address (switched off, asleep, without network, or its daemon hangs).",
+        ),
+        (
+            silent.clone(),
+            vec![offline],
+            "timed_out",
+            "This machine seems to be offline, so it is not known whether cy runs; it was last heard 15.1 s ago.",
+        ),
+        (silent, vec![], "timed_out", "cy does not answer, heard 15.1 s ago; it is not declared down yet."),
+        (
+            member("cy", MemberState::Stopped),
+            vec![],
+            "refused",
+            "cy has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.",
+        ),
+    ] {
+        let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();
+        let explained = Explained { member, phi_down: 8.0, problems, evidence };
+        let world = World::of(move |_| Says::yes(&explained));
+        let told = world.chinwag(&["explain", "cy"]).await;
+        assert_eq!(told.out.lines().next(), Some(conclusion));
+        assert_eq!(told.out.lines().count(), 4, "{}", told.out);
+        assert_eq!(told.err, "--all shows also the evidence of earlier incidents.\n");
+        assert_eq!(world.chinwag(&["explain", "cy", "--all"]).await.out.lines().count(), 6);
+    }
+}
+
+#[tokio::test]
+async fn it_is_told_who_cannot_reach_whom() {
+    let id = |n: u8| NodeId::from_bytes([n; 32]);
+    let unheard = |name: &str, n, why| Unheard { name: name.into(), id: id(n), why };
+    let answer = |name: &str, n, unheard: Vec<Unheard>| ReachAnswer {
+        name: name.into(),
+        id: id(n),
+        after_ms: 1.0,
+        hears: 3 - unheard.len() as u32,
+        unheard,
+        more: 0,
+    };
+    let well = Reach {
+        after_ms: 12.0,
+        answers: vec![answer("alpha", 1, vec![]), answer("beta", 2, vec![])],
+        missing: vec![],
+        down: vec![],
+    };
+    let gone = |name: &str| ReachMember { name: name.into(), id: id(9), state: MemberState::Down };
+    let alone = Reach { answers: vec![answer("alpha", 1, vec![])], down: vec![gone("eta")], ..well.clone() };
+    let delta = |why| unheard("delta", 4, why);
+    let mut deaf =
+        answer("be\u{1b}ta", 2, vec![delta(Hindrance::Silent), unheard("gamma", 3, Hindrance::Down)]);
+    deaf.more = 1_200;
+    let ill = Reach {
+        after_ms: 4_000.0,
+        answers: vec![
+            answer("alpha", 1, vec![delta(Hindrance::Silent)]),
+            deaf,
+            answer(
+                "gamma",
+                3,
+                vec![unheard("alpha", 1, Hindrance::Silent), unheard("beta", 2, Hindrance::Unconnected)],
+            ),
+        ],
+        missing: vec![ReachMember { name: "delta".into(), id: id(4), state: MemberState::Suspect }],
+        down: (0..9).map(|n| gone(&format!("eta-{n}"))).collect(),
+    };
+    let replies = Mutex::new(vec![ill.clone(), ill, alone, well]);
+    let world = World::of(move |request| {
+        assert_eq!(request.path, "/v1/reach");
+        Says::yes(&replies.lock().unwrap().pop().unwrap())
+    });
+    let out = "2 of 2 members answered within 12 ms, and all reach each other.\n";
+    assert_eq!(world.chinwag(&["reach"]).await, ran(0, out, ""));
+    assert_eq!(
+        world.chinwag(&["reach"]).await,
+        ran(0, "There is no other member to call. eta is offline and was not called.\n", "")
+    );
+    let out = "\
+3 of 13 members answered within 4.0 s. 9 members are offline and were not called: eta-0 to eta-8.
+MEMBER  WHAT
+delta   no answer, suspect; 2 members do not hear it
+FROM   TO          WHAT
+gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
+…      be\\u{1b}ta  1,200 more members that it does not hear
+alpha  gamma       connected, but gamma receives nothing
+gamma  beta        no connection can be opened
+";
+    assert_eq!(world.chinwag(&["reach"]).await, ran(1, out, ""));
+    let json = world.chinwag(&["reach", "--json"]).await;
+    assert_eq!(json.exit, "1");
+    assert!(json.out.starts_with("{\"schema\":\"chinwag.reach/1\",\"after_ms\":4000"), "{}", json.out);
+}

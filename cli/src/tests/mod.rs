@@ -1,0 +1,159 @@
+//! Commands against a daemon that says what the test wants: what they print, and how they exit.
+
+use crate::args::Cli;
+use crate::context::{Context, Global};
+use crate::exit::End;
+use crate::fixtures::{asked, change, id};
+use crate::render::output::Output;
+use crate::run::{dispatch, finish};
+use chinwag_api::runtime::{Entry, Runtime};
+use chinwag_api::*;
+use chinwag_base::NodeId;
+use chinwag_fake::{Asked, Fake, Says};
+use clap::FromArgMatches as _;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+mod batch;
+mod dht;
+mod help;
+mod import;
+mod members;
+mod output;
+mod overlay;
+mod read;
+mod select;
+mod watch;
+mod write;
+
+#[derive(Clone, Default)]
+struct Sink(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap().extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Sink {
+    fn text(&self) -> String {
+        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+    }
+}
+
+#[derive(Debug, PartialEq)]
+struct Ran {
+    exit: String,
+    out: String,
+    err: String,
+}
+
+fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: Sink) -> Context {
+    let Global { json, .. } = cli.global;
+    Context {
+        global: cli.global.clone(),
+        runtime: Runtime::at(runtime),
+        out: Output::to(data, prose, json),
+        started: Instant::now(),
+    }
+}
+
+fn parse(line: &[&str]) -> Cli {
+    let words = std::iter::once("chinwag").chain(line.iter().copied());
+    Cli::from_arg_matches(&Cli::grouped().get_matches_from(words)).unwrap()
+}
+
+async fn chinwag(runtime: &Path, line: &[&str]) -> Ran {
+    let cli = parse(line);
+    let (out, err) = (Sink::default(), Sink::default());
+    let mut context = context(&cli, runtime, out.clone(), err.clone());
+    let result = dispatch(cli.command, &mut context).await;
+    let exit = format!("{:?}", finish(result, &mut context.out));
+    Ran {
+        exit: exit.replace("ExitCode(unix_exit_status(", "").replace("))", ""),
+        out: out.text(),
+        err: err.text(),
+    }
+}
+
+struct World {
+    dir: tempfile::TempDir,
+    fakes: Vec<Fake>,
+}
+
+impl World {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Runtime::at(dir.path().join("r")).create().unwrap();
+        World { dir, fakes: Vec::new() }
+    }
+
+    /// With one daemon.
+    fn of(says: impl Fn(&Asked) -> Says + Send + Sync + 'static) -> Self {
+        let mut world = World::new();
+        world.daemon("alpha", says);
+        world
+    }
+
+    fn runtime(&self) -> std::path::PathBuf {
+        self.dir.path().join("r")
+    }
+
+    fn daemon(&mut self, name: &str, says: impl Fn(&Asked) -> Says + Send + Sync + 'static) {
+        self.daemon_in(name, None, says);
+    }
+
+    fn daemon_in(
+        &mut self,
+        name: &str,
+        overlay: Option<&str>,
+        says: impl Fn(&Asked) -> Says + Send + Sync + 'static,
+    ) {
+        let socket = self.runtime().join(format!("{name}.sock"));
+        self.fakes.push(Fake::listen(&socket, says));
+        let entry = Entry {
+            name: name.parse().unwrap(),
+            pid: std::process::id(),
+            socket,
+            data: "/d".into(),
+            overlay: None,
+            overlay_name: overlay.map(|overlay| overlay.parse().unwrap()),
+            id: id(),
+            addresses: vec![],
+        };
+        std::fs::write(self.runtime().join(format!("{name}.json")), to_json(&entry)).unwrap();
+    }
+
+    async fn chinwag(&self, line: &[&str]) -> Ran {
+        chinwag(&self.runtime(), line).await
+    }
+}
+
+fn ran(exit: u8, out: &str, err: &str) -> Ran {
+    Ran { exit: exit.to_string(), out: out.into(), err: err.into() }
+}
+
+fn keys(names: &[&str]) -> Keys {
+    let keys = names.iter().map(|k| KeyRow { key: (*k).into(), kind: CellKind::Register }).collect();
+    Keys { keys, next: None }
+}
+
+fn written(met: bool, result: Outcome) -> WriteReply {
+    let down = ReachMember { name: "cy".into(), id: id(), state: MemberState::Down };
+    let lacking = if met { Vec::new() } else { vec![down] };
+    WriteReply {
+        token: Token("t".into()),
+        holders: 2,
+        of: 3,
+        met,
+        lacking,
+        after_ms: 94.0,
+        results: vec![result],
+    }
+}
