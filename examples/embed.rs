@@ -1,7 +1,7 @@
 //! Two members of an overlay inside one program, as in a service that needs shared state without a server.
 //!
-//! Shows the embedding API: a home, `Daemon::start`, an invite, a write that waits for the other member, a counter that
-//! both increment at once, and a graceful end.
+//! Shows the embedding API: a data directory, `Daemon::start`, an invite, a write that waits for the other member, a
+//! counter that both increment at once, and a graceful end.
 //!
 //! ```console
 //! $ cargo run --release --example embed
@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let homes = tempfile::tempdir()?;
     let here: Listen = "127.0.0.1:0".parse()?;
 
-    // The first member founds the overlay in its home, before its daemon starts.
+    // The first member creates the overlay in its data directory, before its daemon starts.
     let ada = Config { listen: vec![here], ..Config::new(homes.path().join("ada"), "ada".parse()?) };
     chinwag_daemon::found(&ada.data, "demo".parse()?, true)?;
     let ada = Daemon::start(ada).await?;

@@ -1,9 +1,9 @@
 //! Presence and service discovery: which services are offered, and by which live members.
 //!
 //! Combines two sources. A key `presence/NAME` describes a member's service; it is replicated state, so it outlives the
-//! process that wrote it. Membership lists the live members with their *generation*, the number of a process life. An
-//! offer is valid while the generation that wrote it is alive: after a crash it becomes invalid as soon as membership
-//! detects the death, and a restarted member offers its service again. No cleanup is needed.
+//! process that wrote it. Membership lists the live members with their *generation*, which identifies one run of a
+//! process. An offer is valid while the generation that wrote it is alive: after a crash it becomes invalid as soon as
+//! membership detects the death, and a restarted member offers its service again. No cleanup is needed.
 //!
 //! ```console
 //! $ cargo run --example presence
@@ -65,7 +65,7 @@ fn main() -> Outcome<()> {
     Ok(())
 }
 
-/// Offers a service for as long as this process life lasts.
+/// Offers a service for as long as this generation lasts.
 async fn offer(client: &Client, service: &str) -> Result<(), Failure> {
     let status = client.status().await?;
     let value = format!("{} {service}", status.generation);

@@ -1,4 +1,4 @@
-//! Values in JSON: text where they are text, base64 where they are not.
+//! Values in JSON: a string if they are UTF-8, and base64 otherwise.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,12 +15,12 @@ use std::fmt;
 pub struct Bytes(Vec<u8>);
 
 impl Bytes {
-    /// The bytes.
+    /// Returns the raw bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The text, if the bytes are text.
+    /// Returns the bytes as text, if they are UTF-8.
     pub fn as_text(&self) -> Option<&str> {
         std::str::from_utf8(&self.0).ok()
     }
@@ -33,7 +33,7 @@ impl Bytes {
         STANDARD.decode(text).map(Bytes).map_err(|e| e.to_string())
     }
 
-    /// The value of these bytes.
+    /// Converts the bytes to a [`Value`].
     ///
     /// # Errors
     /// [`KeyError::ValueTooLong`] above the limit of a value.
@@ -42,7 +42,7 @@ impl Bytes {
     }
 }
 
-/// As a person reads it: text in quotation marks with all that could steer a terminal escaped, else its length.
+/// Writes quoted text with control characters escaped, or the length if the bytes are not UTF-8.
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.as_text() {
@@ -96,7 +96,7 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
-/// The form within a list.
+/// The JSON form of a list item.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a string or {\"base64\": \"…\"}")]
 enum Item {
@@ -122,7 +122,7 @@ impl From<Bytes> for Item {
     }
 }
 
-/// The form as a field: `value` or `value_base64`.
+/// Serde functions for the form as a field: `value` or `value_base64`.
 pub mod field {
     use super::{Base64, Bytes};
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -138,17 +138,17 @@ pub mod field {
     /// Writes `value`, or `value_base64` where the bytes are not text.
     ///
     /// # Errors
-    /// Only the serializer's own.
+    /// Only those of the serializer.
     pub fn serialize<S: Serializer>(bytes: &Bytes, s: S) -> Result<S::Ok, S::Error> {
         let text = bytes.as_text().map(str::to_owned);
         let value_base64 = text.is_none().then(|| Base64(bytes.0.clone()));
         Fields { value: text, value_base64 }.serialize(s)
     }
 
-    /// Reads exactly one of the two.
+    /// Reads either `value` or `value_base64`.
     ///
     /// # Errors
-    /// If neither or both are there, or the base64 is none.
+    /// If neither or both are present, or the base64 is invalid.
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
         match Fields::deserialize(d)? {
             Fields { value: Some(text), value_base64: None } => Ok(Bytes(text.into_bytes())),

@@ -1,4 +1,4 @@
-//! Reading the replicated state.
+//! Queries and replies for reading the replicated state.
 
 use crate::bytes::{self, Bytes};
 use crate::write::Token;
@@ -11,39 +11,39 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellQuery {
-    /// Describe the value of a register even if it has no concurrent one. Present without a value means yes: `?siblings`.
+    /// Include a register's `siblings` even if it has only one value. The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
-    /// Answer only once this write is visible here; several, with commas between them.
+    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Token>,
-    /// How long to wait for `after`.
+    /// The timeout for `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// `GET /v1/cells/KEY`, or of a field of it.
+/// The reply to `GET /v1/cells/KEY`: the content of a key, or of one of its fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
     /// The key.
     pub key: String,
-    /// The field of it that was asked for: the names down to it.
+    /// The path of the requested field; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// What it holds.
+    /// The type and the value.
     #[serde(flatten)]
     pub content: Content,
-    /// When it expires; of several expiries the first.
+    /// The earliest expiry of any of its values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
-    /// Whether it, or a part of it, expires with the daemon that wrote it.
+    /// Whether any of its values expires with the daemon that wrote it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
     /// Each value that expires, if the content is a set, a map or a conflict. Without this list, the two fields above apply to
     /// all of the content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiries: Vec<Expiry>,
-    /// Names what it holds, for a write on the condition that it still does. Every write changes it.
+    /// The version for a conditional write. Every write to the key changes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Digest>,
 }
@@ -55,7 +55,7 @@ impl Cell {
         Cell { key: key.into(), field, content, version, expires_unix_ms, ephemeral, expiries: Vec::new() }
     }
 
-    /// The same cell, of which these values expire.
+    /// Sets the expiries of the cell's values.
     pub fn expiring(self, expiries: Vec<Expiry>) -> Self {
         let is_one_value = matches!(self.content, Content::Register { .. } | Content::Flag { .. });
         Cell {
@@ -70,7 +70,7 @@ impl Cell {
 /// A register's value, a set's element or a flag that expires.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
-    /// The field that holds it: the names from the key down to it.
+    /// The path of the field that contains the value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
     /// Register, set or flag.
@@ -78,7 +78,7 @@ pub struct Expiry {
     /// The element of a set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub element: Option<Bytes>,
-    /// When it expires, unless it is ephemeral.
+    /// The expiry time, unless the value is ephemeral.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
     /// Whether it expires with the daemon that wrote it.
@@ -94,28 +94,28 @@ pub enum Kind {
     Register,
     /// A number that increments add to.
     Counter,
-    /// Elements.
+    /// A set of elements.
     Set,
-    /// On, or not there.
+    /// A flag. A disabled flag is deleted.
     Flag,
-    /// Fields, each of some type.
+    /// Named fields, each of any type.
     Map,
     /// Several types that were written concurrently.
     Conflict,
 }
 
-/// As in JSON.
+/// Writes the name that JSON uses.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
 }
 
-/// What a cell holds, by its `"kind"`.
+/// The content of a cell, tagged by `"kind"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Content {
-    /// One value; of several concurrent ones the winner.
+    /// A register. Of concurrent values, `value` is the winner.
     Register {
         /// The value.
         #[serde(flatten, with = "bytes::field")]
@@ -136,7 +136,7 @@ pub enum Content {
     },
     /// A flag that is on.
     Flag {
-        /// That it is: always true.
+        /// Always true.
         on: bool,
     },
     /// A map's fields, by name.
@@ -146,13 +146,13 @@ pub enum Content {
     },
     /// Several types at once, written concurrently. `chinwag del --kind` resolves it.
     Conflict {
-        /// Each of them.
+        /// The content of each type.
         contents: Vec<Content>,
     },
 }
 
 impl Content {
-    /// The bytes of its values, elements and names of fields.
+    /// The total size of its values, elements and field names.
     pub fn bytes(&self) -> usize {
         match self {
             Content::Register { value, siblings } => {
@@ -169,7 +169,7 @@ impl Content {
         }
     }
 
-    /// Its type.
+    /// The type of the content.
     pub const fn kind(&self) -> Kind {
         match self {
             Content::Register { .. } => Kind::Register,
@@ -190,9 +190,9 @@ pub struct Sibling {
     pub value: Bytes,
     /// The name of the member that wrote it.
     pub origin: String,
-    /// When, by its clock.
+    /// The time of the write, by the writer's clock.
     pub at_unix_ms: u64,
-    /// The write's dot, as the log has it: the writer, its process life, and which of its writes.
+    /// The write's dot as the log prints it: writer, generation and counter.
     #[serde(default)]
     pub dot: String,
 }
@@ -235,27 +235,27 @@ impl<'de> Deserialize<'de> for Count {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeysQuery {
-    /// Which keys: see [`Pattern`](crate::Pattern). All without it.
+    /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
     /// Only keys on which concurrent writes have left several values or types, in the key or in a field.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub conflicts: bool,
-    /// At most so many; the daemon has a bound of its own, [`KEYS_PAGE_MAX`].
+    /// The page size, capped at [`KEYS_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Only keys that sort after this one: the `next` of the page before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Answer only once this write is visible here; several, with commas between them. (`after` is a key here.)
+    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
-    /// How long to wait for `after_write`.
+    /// The timeout for `after_write`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// Keys in one page: with keys of the largest size a page stays below a megabyte.
+/// The most keys in one page. With keys of the largest size, a page stays below a megabyte.
 pub const KEYS_PAGE_MAX: u32 = 1_000;
 
 /// `GET /v1/keys`: one page, sorted by key.
@@ -263,7 +263,7 @@ pub const KEYS_PAGE_MAX: u32 = 1_000;
 pub struct Keys {
     /// The keys.
     pub keys: Vec<KeyRow>,
-    /// Where the next page starts (`?after=`); null on the last.
+    /// The `after` for the next page; null on the last page.
     pub next: Option<String>,
 }
 
@@ -271,30 +271,30 @@ pub struct Keys {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellsQuery {
-    /// Only keys that begin with this. All without it.
+    /// Only keys with this prefix; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Describe the values of registers even if they have no concurrent ones.
+    /// Include the `siblings` of registers even if they have only one value.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
-    /// At most so many; the daemon has bounds of its own, [`CELLS_PAGE_MAX`] and [`CELLS_PAGE_BYTES_MAX`].
+    /// The page size, capped by [`CELLS_PAGE_MAX`] and [`CELLS_PAGE_BYTES_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Only keys that sort after this one: the `next` of the page before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Answer only once this write is visible here; several, with commas between them. (`after` is a key here.)
+    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
-    /// How long to wait for `after_write`.
+    /// The timeout for `after_write`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// Cells in one page: they are taken while the daemon does nothing else, in well under a millisecond.
+/// The most cells in one page. Reading them blocks the daemon, for well under a millisecond.
 pub const CELLS_PAGE_MAX: u32 = 256;
 
-/// Bytes of keys, values and elements after which a page takes no further cell. Only a cell that is larger makes it more.
+/// A page ends once its keys, values and elements reach this size, so its last cell can exceed it.
 pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// `GET /v1/cells`: one page, sorted by key.
@@ -302,11 +302,11 @@ pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 pub struct Cells {
     /// The cells.
     pub cells: Vec<Cell>,
-    /// Where the next page starts (`?after=`); null on the last.
+    /// The `after` for the next page; null on the last page.
     pub next: Option<String>,
 }
 
-/// One key.
+/// A key and its type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
     /// The key.

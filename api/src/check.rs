@@ -5,7 +5,7 @@ use chinwag_base::Digest;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// `GET /v1/check`, and what `chinwag check --json` answers.
+/// The reply to `GET /v1/check`, and the output of `chinwag check --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// The daemon whose store was checked; null where none runs on it.
@@ -14,55 +14,55 @@ pub struct Check {
     pub data: PathBuf,
     /// Whether no finding needs action.
     pub healthy: bool,
-    /// What the store holds; null where there is none, or where it could not be read.
+    /// Counts of the store; null if it is missing or unreadable.
     pub store: Option<CheckedStore>,
-    /// What the records of the DHT are; null where there are none, or where they could not be read.
+    /// Counts of the DHT's records; null if they are missing or unreadable.
     pub records: Option<CheckedRecords>,
     /// The findings, problems first.
     pub findings: Vec<Finding>,
 }
 
-/// What a check read.
+/// Counts and digests of a checked store.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckedStore {
     /// Rows of the log.
     pub log_rows: u64,
     /// Rows with cells.
     pub cell_rows: u64,
-    /// Rows beside the cells: clock, notes and the like, each twice.
+    /// Checkpoint rows, such as the clock. Each is stored twice.
     pub checkpoint_rows: u64,
     /// Rows with invites.
     pub invite_rows: u64,
-    /// Rows that were found damaged at earlier starts and are kept apart.
+    /// Rows that were found damaged at earlier starts and are quarantined.
     pub quarantined_rows: u64,
     /// Rows that are damaged now.
     pub damaged_rows: u64,
-    /// Cells, among them those in which nothing is live.
+    /// All cells, including those without a live value.
     pub cells: u64,
     /// Keys that are live.
     pub keys: u64,
-    /// Notes on writes that were removed before they came.
+    /// Recorded removals of writes that have not arrived yet.
     pub notes: u64,
     /// Cells that were damaged before and wait for another member to repair them.
     pub unrepaired: u64,
     /// The position of the newest row of the log.
     pub position: u64,
-    /// The digest of the state that a start makes of the store.
+    /// The digest of the state that recovery builds from the store.
     pub digest: Digest,
-    /// The digest of the clock that goes with it.
+    /// The digest of the recovered clock.
     pub clock_digest: Digest,
 }
 
-/// What a check found among the records of the DHT.
+/// Counts of the checked DHT records.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckedRecords {
     /// Rows of the index.
     pub rows: u64,
-    /// Blobs among them.
+    /// Rows that belong to blobs.
     pub blobs: u64,
     /// Whether each blob was read and compared with its hash.
     pub blobs_read: bool,
-    /// Rows that were found damaged at earlier starts and are kept apart.
+    /// Rows that were found damaged at earlier starts and are quarantined.
     pub quarantined_rows: u64,
     /// Rows and blobs that are damaged now.
     pub damaged: u64,
@@ -77,7 +77,7 @@ pub struct CheckQuery {
 }
 
 impl Check {
-    /// A report of these findings.
+    /// Builds a report, with the problems sorted first.
     pub fn new(
         name: Option<String>,
         data: PathBuf,

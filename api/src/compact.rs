@@ -1,16 +1,16 @@
-//! Giving back the room that a store does not need.
+//! Compaction of the store.
 
 use serde::{Deserialize, Serialize};
 
-/// What `POST /v1/compact` answers.
+/// The reply to `POST /v1/compact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compacted {
-    /// Bytes of the store's file before.
+    /// The size of the store's file before compaction.
     pub before_bytes: u64,
-    /// And after.
+    /// The size after compaction.
     pub after_bytes: u64,
     /// Entries of the log that are still kept.
     pub log_entries: u64,
-    /// The members that lack some of them, by name.
+    /// The names of the members that still need some of those entries.
     pub log_for: Vec<String>,
 }

@@ -10,7 +10,7 @@ pub struct ConvergenceQuery {
     /// Don't wait for members that are down or stopped.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub online: bool,
-    /// How long to wait at most; [`CONVERGENCE_WAIT_MS`] without it.
+    /// The timeout; [`CONVERGENCE_WAIT_MS`] if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -18,12 +18,12 @@ pub struct ConvergenceQuery {
 /// The default time limit: longer than a daemon takes to start, connect and give up on a silent member.
 pub const CONVERGENCE_WAIT_MS: u64 = 60_000;
 
-/// `GET /v1/convergence`: the end of the wait.
+/// The reply to `GET /v1/convergence`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Convergence {
     /// Whether the awaited members hold this daemon's state, and have confirmed it since the request.
     pub met: bool,
-    /// Members that do, including this one.
+    /// Members with this daemon's state, including this one.
     pub members: u64,
     /// All members, online or not.
     pub of: u64,
@@ -35,6 +35,6 @@ pub struct Convergence {
     pub keys: u64,
     /// The digest of its state.
     pub digest: Digest,
-    /// How long the wait took.
+    /// The duration of the wait.
     pub after_ms: u64,
 }

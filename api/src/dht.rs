@@ -1,7 +1,7 @@
-//! The DHT: records that their owners hold.
+//! Requests and replies for the DHT.
 //!
-//! The name of a *cell* is chosen by its writer, that of a *blob* is the SHA-256 of its bytes. A reply can list the members
-//! that were asked, each with its time and its answer ([`DhtAsked`]).
+//! A *cell* has a key that its writer chooses; a *blob* is addressed by the SHA-256 of its bytes. A reply can list the
+//! members that were contacted, each with its timing and its response ([`DhtAsked`]).
 
 use crate::bytes::{self, Bytes};
 use crate::cell::Content;
@@ -15,18 +15,18 @@ use std::fmt;
 /// `POST /v1/dht/write`: one change of one cell, durable on a quorum of its owners before the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtWrite {
-    /// Which cell.
+    /// The cell's key.
     pub key: String,
-    /// How it changes.
+    /// The operation.
     #[serde(flatten)]
     pub op: DhtOp,
-    /// For how long what is put is kept, from now; for ever without it.
+    /// The ttl of the written value; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// How many owners must hold it durably; a majority without it.
+    /// The number of owners that must store it durably; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
-    /// How long to wait for them.
+    /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Whether the reply lists the members that were asked.
@@ -38,39 +38,39 @@ pub struct DhtWrite {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum DhtOp {
-    /// Gives a register a value.
+    /// Sets a register.
     Set {
         /// The value.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Puts an element into a set.
+    /// Adds an element to a set.
     Add {
         /// The element.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Takes an element out of a set.
+    /// Removes an element from a set.
     Rm {
         /// The element.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Deletes what the key holds.
+    /// Deletes the cell.
     Del {},
 }
 
 impl DhtWrite {
-    /// A change with a majority for its quorum.
+    /// A write with the default quorum and timeout, and without a ttl.
     pub fn new(key: impl Into<String>, op: DhtOp) -> Self {
         DhtWrite { key: key.into(), op, expires_ms: None, quorum: None, timeout_ms: None, trace: false }
     }
 
-    /// Parses a request's body. A field that the operation has not is an error. (serde cannot deny unknown fields where
-    /// an enum is flattened.)
+    /// Parses a request's body. A field that doesn't belong to the operation is an error. (serde cannot deny unknown
+    /// fields where an enum is flattened.)
     ///
     /// # Errors
-    /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that says what is not understood.
+    /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
         const COMMON: [&str; 6] = ["op", "key", "expires_ms", "quorum", "timeout_ms", "trace"];
         const EXAMPLE: &str = r#"{"op":"set","key":"motto","value":"hello"}"#;
@@ -88,21 +88,21 @@ impl DhtWrite {
     }
 }
 
-/// `POST /v1/dht/write`. So many owners hold it durably.
+/// The reply to `POST /v1/dht/write`, sent once a quorum has stored the write.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtWritten {
-    /// Which cell.
+    /// The cell's key.
     pub key: String,
-    /// How many members hold it durably, as far as they have said so.
+    /// The number of members that have confirmed storing it durably.
     pub holders: u64,
-    /// Of how many owners.
+    /// The number of the record's owners.
     pub owners: u64,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
-    /// When it is gone; never without it.
+    /// The expiry time; absent if it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
-    /// Whom it was asked of, if the request wants to know.
+    /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace: Vec<DhtAsked>,
 }
@@ -111,33 +111,33 @@ pub struct DhtWritten {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtCellQuery {
-    /// How many owners must answer; a majority without it.
+    /// The number of owners that must respond; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
-    /// Describe the value of a register even if it has no concurrent one. Present without a value means yes: `?siblings`.
+    /// Include a register's `siblings` even if it has only one value. The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
     /// List the members that were asked.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub trace: bool,
-    /// How long to wait for them.
+    /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// `GET /v1/dht/cells/KEY`: what the owners hold, merged.
+/// The reply to `GET /v1/dht/cells/KEY`: the owners' copies, merged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtCell {
     /// The key.
     pub key: String,
-    /// What it holds.
+    /// The type and the value.
     #[serde(flatten)]
     pub content: Content,
-    /// When it is gone; null is never.
+    /// The expiry time; null if it never expires.
     pub expires_unix_ms: Option<u64>,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
-    /// Whom it was asked of, if the request wants to know.
+    /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace: Vec<DhtAsked>,
 }
@@ -145,78 +145,78 @@ pub struct DhtCell {
 /// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the holders of a record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtFound {
-    /// What was looked for, as every door of the DHT spells it: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.
+    /// The record's Kademlia key: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.
     pub record: String,
-    /// How many owners it has.
+    /// The number of the record's owners.
     pub owners: u64,
-    /// How many of those asked hold it.
+    /// The number of contacted members that store it.
     pub holders: u64,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
-    /// Whom it was asked of, the nearest first.
+    /// The members that were contacted, the nearest first.
     pub asked: Vec<DhtAsked>,
     /// If there are no holders: the names of the members that may hold it and could not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
 }
 
-/// One member that was asked.
+/// The request to one member, and its response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtAsked {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its key.
+    /// The member's id.
     pub id: NodeId,
-    /// How many members are nearer to the record.
+    /// The number of members that are nearer to the record.
     pub rank: u64,
-    /// Whether it is one of the record's owners; else it stood in for one that was late.
+    /// Whether the member owns the record. Otherwise it substitutes for a late owner.
     pub owner: bool,
-    /// How long after the request began it was asked, in microseconds.
+    /// The time from the start of the operation until the member was contacted.
     pub after_us: u64,
-    /// How long its answer took, in microseconds; null while there is none.
+    /// The member's response time; null while it has not responded.
     pub took_us: Option<u64>,
-    /// What it said, or did.
+    /// The member's response.
     pub verdict: DhtVerdict,
-    /// Why it refused.
+    /// The reason for a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// What a member that was asked said, or did.
+/// The response of a contacted member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DhtVerdict {
-    /// It has not answered yet.
+    /// No response yet.
     Waiting,
-    /// It has not answered in the time that it usually takes, and another member was asked too.
+    /// No response within the usual round trip, so another member was contacted too.
     Late,
-    /// There is no connection to it.
+    /// The member is not connected.
     Unreachable,
-    /// It holds what was put, durably.
+    /// The member stored the write durably.
     Stored,
-    /// It holds the record.
+    /// The member has the record.
     Holds,
-    /// It held less than others, and has been sent the rest.
+    /// The member had an older copy, and was sent the update.
     Stale,
-    /// It knows that the record was deleted.
+    /// The member has a tombstone for the record.
     Deleted,
-    /// It holds nothing.
+    /// The member doesn't have the record.
     Absent,
-    /// It refused.
+    /// The member refused the request.
     Refused,
-    /// A verdict that this build does not know.
+    /// A response of a later version.
     #[serde(other)]
     Unknown,
 }
 
 impl DhtVerdict {
-    /// Whether it has the record.
+    /// Whether the member has the record.
     pub const fn holds(self) -> bool {
         matches!(self, DhtVerdict::Stored | DhtVerdict::Holds | DhtVerdict::Stale)
     }
 }
 
-/// As in JSON.
+/// Writes the name that JSON uses.
 impl fmt::Display for DhtVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -227,53 +227,53 @@ impl fmt::Display for DhtVerdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtBlobQuery {
-    /// For how long it is kept, from now; for ever without it.
+    /// The ttl of the blob; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// How many owners must hold it durably; a majority without it.
+    /// The number of owners that must store it durably; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
-    /// How long to wait for them.
+    /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// The query of `GET /v1/dht/blobs/HASH` and of the two `find`s.
+/// The query of `GET /v1/dht/blobs/HASH` and of `GET /v1/dht/find/…`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtTimeQuery {
-    /// How long to wait for an answer.
+    /// The timeout of the lookup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// `POST /v1/dht/blobs`. So many owners hold it durably.
+/// The reply to `POST /v1/dht/blobs`, sent once a quorum has stored the blob.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtBlob {
-    /// Its name.
+    /// The member's name.
     pub hash: BlobHash,
-    /// How many members hold it durably, as far as they have said so.
+    /// The number of members that have confirmed storing it durably.
     pub holders: u64,
-    /// Of how many owners.
+    /// The number of the record's owners.
     pub owners: u64,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
-    /// When it is gone; never without it.
+    /// The expiry time; absent if it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
 }
 
-/// Records in one page.
+/// The most records in one page.
 pub const DHT_PAGE_MAX: u32 = 256;
 
 /// The query of `GET /v1/dht/records`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtRecordsQuery {
-    /// Only cells whose key begins so, and blobs whose hash does.
+    /// Only records whose key or hash has this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// At most so many; the daemon has a bound of its own, [`DHT_PAGE_MAX`].
+    /// The page size, capped at [`DHT_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// The `next` of the page before.
@@ -281,13 +281,13 @@ pub struct DhtRecordsQuery {
     pub after: Option<String>,
 }
 
-/// `GET /v1/dht/records`: one page of what the answering daemon itself holds, in the order of the records' places. A page
-/// can be empty and still not be the last.
+/// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their positions in the key
+/// space. A page can be empty and still not be the last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRecords {
     /// The records.
     pub records: Vec<DhtRow>,
-    /// Where the next page starts (`?after=`); null on the last.
+    /// The `after` for the next page; null on the last page.
     pub next: Option<String>,
     /// The names of the members that are offline or leaving, and may hold records that no owner has received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -303,23 +303,24 @@ pub struct DhtRow {
     /// Its hash, if it is a blob.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash: Option<BlobHash>,
-    /// What it is.
+    /// The record's type.
     pub kind: DhtKind,
-    /// Its size, of a cell about.
+    /// The record's size; an estimate for a cell.
     pub bytes: u64,
-    /// How many members are nearer to it, if this one is an owner; null for a stray, which is dropped once all owners have it.
+    /// The number of members nearer to the record. Null if this member is no owner, and drops the record once all owners
+    /// have it.
     pub rank: Option<u64>,
-    /// When it is gone; null is never.
+    /// The expiry time; null if it never expires.
     pub expires_unix_ms: Option<u64>,
     /// The name of the member that put it.
     pub publisher: String,
 }
 
-/// What a record is.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DhtKind {
-    /// Bytes under their hash.
+    /// Bytes addressed by their hash.
     Blob,
     /// A cell with one value.
     Register,
@@ -327,7 +328,7 @@ pub enum DhtKind {
     Set,
     /// A cell of both types, put concurrently.
     Conflict,
-    /// What is left of a deleted cell, until no old copy can come back.
+    /// A deleted cell, kept until no old copy can return.
     Tombstone,
     /// A kind that this build does not know.
     #[serde(other)]
@@ -347,36 +348,36 @@ impl fmt::Display for DhtKind {
     }
 }
 
-/// A file that was added, as `chinwag dht add --json` tells it.
+/// An added file: the output of `chinwag dht add --json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtAdded {
-    /// Its name: the hash of the topmost blob of its tree.
+    /// The hash of the root manifest, which identifies the file.
     pub hash: BlobHash,
-    /// Its length.
+    /// The file's length.
     pub bytes: u64,
-    /// How many chunks it has.
+    /// The number of chunks.
     pub chunks: u64,
-    /// How many blobs lead to them.
+    /// The number of manifests.
     pub manifests: u64,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
-    /// When the first of its blobs is gone; never without it.
+    /// The earliest expiry of its blobs; absent if none expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
 }
 
-/// A file that was written, as `chinwag dht cat --json` tells it.
+/// A fetched file: the output of `chinwag dht cat --json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtGot {
-    /// What was asked for.
+    /// The requested hash.
     pub hash: BlobHash,
-    /// How many bytes were written.
+    /// The number of bytes written to the output.
     pub bytes: u64,
-    /// In how many chunks they came.
+    /// The number of chunks.
     pub chunks: u64,
-    /// Whether it was a file; else one blob, as it is.
+    /// Whether the hash is that of a manifest. Otherwise the blob was written as it is.
     pub is_file: bool,
-    /// How long it took.
+    /// The duration of the request.
     pub took_ms: f64,
 }
 
@@ -385,7 +386,7 @@ pub struct DhtGot {
 pub struct DhtStatus {
     /// Records that this daemon holds.
     pub records: u64,
-    /// Their size.
+    /// The total size of those records.
     pub bytes: u64,
     /// Members that can own records, this one among them.
     pub owners: u64,

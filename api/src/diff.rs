@@ -1,18 +1,18 @@
-//! What a member and the asked daemon lack of each other.
+//! The writes that a member and this daemon lack of each other.
 
 use crate::MemberState;
 use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/diff/NAME`: by the clocks of the last exchange; nothing is sent for it. The member may have received more
-/// since.
+/// The reply to `GET /v1/diff/NAME`. It compares the clocks of the last exchange and sends nothing, so the member may
+/// have received more since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
     /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// Its state.
+    /// The member's state.
     pub state: MemberState,
     /// Whether both have the same state.
     pub in_step: bool,
@@ -24,15 +24,15 @@ pub struct Diff {
     pub their_digest: Option<Digest>,
     /// Writes that the daemon has and the member has not confirmed.
     pub they_lack: u64,
-    /// The keys of those that are in the daemon's log, sorted; at most 1,000.
+    /// The keys of those writes that are still in the daemon's log, sorted; at most 1,000.
     pub keys: Vec<DiffKey>,
-    /// How many more keys there are.
+    /// The number of keys beyond those listed.
     pub more_keys: u64,
-    /// Those of the writes that are no longer in the daemon's log: the member will receive whole cells instead.
+    /// Writes that are no longer in the daemon's log. The member receives them by state transfer.
     pub beyond_log: u64,
     /// Writes that the member holds and the daemon lacks, by writer. Their keys are not known here.
     pub we_lack: Vec<DiffWriter>,
-    /// Whether the daemon may lack more than `we_lack` has room for.
+    /// Whether the daemon may lack more writes than `we_lack` lists.
     pub we_may_lack_more: bool,
 }
 
@@ -41,17 +41,17 @@ pub struct Diff {
 pub struct DiffKey {
     /// The key.
     pub key: String,
-    /// How many.
+    /// The number of writes.
     pub writes: u64,
 }
 
 /// Writes of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiffWriter {
-    /// Its name.
+    /// The writer's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// How many.
+    /// The number of writes.
     pub writes: u64,
 }

@@ -11,29 +11,29 @@ pub enum Verdict {
     Good,
     /// Not checked; the message says why.
     Unknown,
-    /// It works for now, and needs attention soon.
+    /// A problem that needs attention soon.
     Warning,
-    /// It does not work.
+    /// A failure that needs attention now.
     Bad,
 }
 
 impl Verdict {
-    /// Whether it needs action.
+    /// Whether the result is a warning or a failure.
     pub const fn needs_action(self) -> bool {
         matches!(self, Verdict::Warning | Verdict::Bad)
     }
 }
 
-/// One thing that was examined.
+/// The result of one check, with its message and hints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What was examined: a stable name, such as `clock`. Several findings may share it.
+    /// The check's stable name, such as `clock`. Several findings may share it.
     pub check: String,
     /// The result.
     pub verdict: Verdict,
-    /// What was found.
+    /// A description of the result.
     pub message: String,
-    /// What to do about it, each a command or a short sentence; not empty where action is needed.
+    /// Hints, each a command or a short sentence. Never empty if action is needed.
     #[serde(default)]
     pub tries: Vec<String>,
 }
@@ -54,17 +54,17 @@ impl Finding {
         Finding::new(check, Verdict::Unknown, message)
     }
 
-    /// It needs attention soon: try `hint`.
+    /// A warning, with a hint.
     pub fn warning(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Finding::new(check, Verdict::Warning, message).hint(hint)
     }
 
-    /// It does not work: try `hint`.
+    /// A failure, with a hint.
     pub fn bad(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Finding::new(check, Verdict::Bad, message).hint(hint)
     }
 
-    /// The same with one more thing to try.
+    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.tries.push(hint.into());
@@ -72,7 +72,7 @@ impl Finding {
     }
 }
 
-/// `GET /v1/doctor`, and what `chinwag doctor --json` answers.
+/// The reply to `GET /v1/doctor`, and the output of `chinwag doctor --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doctor {
     /// The daemon; null if none runs and only the data directory was checked.
@@ -85,7 +85,7 @@ pub struct Doctor {
     pub findings: Vec<Finding>,
 }
 
-/// Puts problems first. That the machine is offline explains most of the others.
+/// Sorts problems first, and `offline` before them, because it explains most others.
 pub(crate) fn sort(findings: &mut [Finding]) {
     findings.sort_by_key(|finding| match finding.verdict {
         _ if finding.check == "offline" => 0,
@@ -96,7 +96,7 @@ pub(crate) fn sort(findings: &mut [Finding]) {
 }
 
 impl Doctor {
-    /// A report of these findings.
+    /// Builds a report, with the problems sorted first.
     pub fn new(name: Option<String>, data: PathBuf, mut findings: Vec<Finding>) -> Self {
         sort(&mut findings);
         let healthy = !findings.iter().any(|finding| finding.verdict.needs_action());

@@ -1,9 +1,10 @@
 //! Changes and events as they happen, over server-sent events.
 //!
-//! A stream starts with an event `ready`, once nothing more can be missed. `GET /v1/watch` then sends `change`, each with its
-//! [`Position`]. A watcher that comes back with a position gets the changes after it. If they are no longer kept, or if a
-//! watcher has fallen too far behind, it gets `reset`, then a `cell` for each key as it is now, then `ready` again.
-//! `GET /v1/events` sends `event`; past ones, if they are requested, come before `ready`. The data of each server-sent event is one JSON object with its schema.
+//! A stream starts with an event `ready`, once the subscription is in place. `GET /v1/watch` then sends `change`, each
+//! with its [`Position`]. A client that reconnects with a position receives the changes after it. If they are no longer
+//! kept, or if a watcher has fallen too far behind, it gets `reset`, then a `cell` for each key as it is now, then
+//! `ready` again. `GET /v1/events` sends `event`; past ones, if they are requested, come before `ready`. The data of each
+//! server-sent event is one JSON object with its schema.
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
@@ -14,11 +15,11 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchQuery {
-    /// Which keys: see [`Pattern`](crate::Pattern). All without it.
+    /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
-    /// Tell first what came after this: the position of the last change that was heard. The header `Last-Event-ID`, which
-    /// browsers send by themselves, means the same.
+    /// Resume after this position: that of the last change received. The header `Last-Event-ID`, which browsers send on
+    /// reconnecting, has the same effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Position>,
 }
@@ -27,99 +28,97 @@ pub struct WatchQuery {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
-    /// Only events of this level and above. All without it.
+    /// The lowest level to send; all levels if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
-    /// First send the kept events from this time on, by the daemon's clock. No past events without it.
+    /// First send the stored events since this time, by the daemon's clock. No past events are sent if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
 }
 
-/// A place in what one daemon tells in one of its lives. Opaque to clients; it is the `id` of the server-sent event too.
+/// An opaque position in the change stream of one daemon process. It is also the `id` of the server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Position(pub String);
 
-/// The server-sent event's name of [`Ready`].
+/// The name of the server-sent event that carries [`Ready`].
 pub const READY: &str = "ready";
-/// The server-sent event's name of [`Change`].
+/// The name of the server-sent event that carries [`Change`].
 pub const CHANGE: &str = "change";
-/// The server-sent event's name of [`Reset`].
+/// The name of the server-sent event that carries [`Reset`].
 pub const RESET: &str = "reset";
-/// The server-sent event's name of a [`Cell`].
+/// The name of the server-sent event that carries a [`Cell`].
 pub const CELL: &str = "cell";
-/// The server-sent event's name of [`NodeEvent`].
+/// The name of the server-sent event that carries [`NodeEvent`].
 pub const EVENT: &str = "event";
 
-/// What `GET /v1/watch` sends.
+/// An item of the stream `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Watched {
-    /// From here on nothing is missed.
+    /// The subscription is in place, and every later change follows.
     Ready(Ready),
     /// A change became visible.
     Change(Change),
-    /// Changes were left out. What the watcher knows is void; what is there follows, and then `ready`.
+    /// Changes were dropped. The client must discard its state; the current cells follow, and then `ready`.
     Reset(Reset),
-    /// After a reset: what a key holds.
+    /// The current content of a key, after a reset.
     Cell(Cell),
 }
 
-/// The stream is set up: whatever happens from here on is told.
+/// Confirms the subscription: every later item is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
-    /// The member that tells.
+    /// The name of the daemon.
     pub name: String,
-    /// Of a watch: where it begins.
+    /// The position at which a watch begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
 }
 
-/// The watcher fell behind, and some changes were left out. What it knows is void.
+/// The client fell behind, and items were dropped. It must discard its state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reset {
-    /// Why, for people.
+    /// The reason, for display.
     pub message: String,
 }
 
 /// A change that became visible on the answering daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// When it became visible, by this daemon's clock.
+    /// The time at which the change became visible, by this daemon's clock.
     pub at_unix_ms: u64,
     /// The key.
     pub key: String,
-    /// The field of it that changed: the names down to it.
+    /// The path of the changed field; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// What happened.
+    /// The operation and its result.
     #[serde(flatten)]
     pub what: What,
-    /// The name of the member that wrote it; of a removal that a whole cell showed, of the member that told the cell; of a value
-    /// that is hidden or shown again because of its lease, of the answering member.
+    /// The writer's name. For a removal learned by state transfer it is the sender's; for a value that its lease hides or
+    /// shows again, this daemon's.
     pub origin: String,
-    /// How long ago it was written, by the two clocks; zero where they disagree.
+    /// The time since the write, by the writer's and this daemon's clocks; never negative.
     pub age_ms: u64,
-    /// The values that a plain read does not show any more, or never did: those that were replaced, and of concurrent ones
-    /// all but the winner. Of a long list only the beginning.
+    /// The values that this write replaced, and concurrent values that lost. A long list is truncated.
     #[serde(default)]
     pub was: Vec<Bytes>,
     /// Whether it was concurrent with another write of the key.
     #[serde(default)]
     pub concurrent: bool,
-    /// The other types that the key, or the field, holds now because they were written concurrently. What it held of any
-    /// type that is not in this list is gone.
+    /// Concurrently written types that the key or field still has. Content of any other type is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub beside: Vec<Kind>,
-    /// Where it is in what this daemon tells: a watch can go on after it. None between the cells that follow a reset.
+    /// The position after which a watch can resume. Absent between the cells that follow a reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
 }
 
-/// What happened to a cell, by its `"what"`.
+/// The kind of a change, tagged by `"what"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum What {
-    /// A register was set by a write that had seen what it replaced.
+    /// A register was set, replacing all its earlier values.
     Set {
         /// The value now.
         #[serde(flatten, with = "crate::bytes::field")]
@@ -131,11 +130,11 @@ pub enum What {
         #[serde(flatten, with = "crate::bytes::field")]
         value: Bytes,
     },
-    /// What the key held was deleted.
+    /// The key or field was deleted.
     Del {},
-    /// A counter moved.
+    /// A counter was incremented.
     Incr {
-        /// By how much.
+        /// The increment; negative for a decrement.
         by: Count,
         /// The sum now.
         count: Count,
@@ -159,7 +158,7 @@ pub enum What {
 }
 
 impl What {
-    /// The value or element that it names.
+    /// The written value or element, if the change has one.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value } => {
@@ -169,7 +168,7 @@ impl What {
         }
     }
 
-    /// The type that it is about; none for `del`, which may be about any.
+    /// The changed type; `None` for `del`, which applies to any type.
     pub const fn kind(&self) -> Option<Kind> {
         match self {
             What::Set { .. } | What::Merge { .. } => Some(Kind::Register),
@@ -180,7 +179,7 @@ impl What {
         }
     }
 
-    /// Its name, as in JSON.
+    /// The name that JSON uses.
     pub const fn name(&self) -> &'static str {
         match self {
             What::Set { .. } => "set",
@@ -201,19 +200,19 @@ impl fmt::Display for What {
     }
 }
 
-/// How much an event matters.
+/// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// For the debugging of a protocol.
+    /// Protocol details.
     Trace,
-    /// For the curious.
+    /// Routine operations.
     Debug,
-    /// Something changed.
+    /// A change of state.
     Info,
-    /// It needs attention.
+    /// A problem that needs attention.
     Warn,
-    /// Something is broken.
+    /// A failure.
     Error,
 }
 
@@ -221,7 +220,7 @@ impl Level {
     /// All levels, ascending.
     pub const ALL: [Level; 5] = [Level::Trace, Level::Debug, Level::Info, Level::Warn, Level::Error];
 
-    /// Its name, as in JSON.
+    /// The name that JSON uses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Level::Trace => "trace",
@@ -233,16 +232,16 @@ impl Level {
     }
 }
 
-/// An event of the node: what the logs show.
+/// An event of the daemon's log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeEvent {
-    /// When, by this daemon's clock.
+    /// The time, by this daemon's clock.
     pub at_unix_ms: u64,
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
-    /// Its stable name, such as `member.suspect`.
+    /// The event's stable name, such as `member.suspect`.
     pub event: String,
-    /// What it says, by name; the same names as in the logs.
+    /// The event's fields, named as in the log.
     #[serde(default)]
     pub fields: serde_json::Map<String, serde_json::Value>,
 }

@@ -11,21 +11,21 @@ pub struct Explained {
     pub member: Member,
     /// The phi at which a member is declared down.
     pub phi_down: f64,
-    /// What makes the member's state doubtful, as in [`Members::problems`](crate::Members::problems).
+    /// Local problems that make the state unreliable, as in [`Members::problems`](crate::Members::problems).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
     pub evidence: Vec<Clue>,
 }
 
-/// One piece of evidence. The same in several rounds in a row is one.
+/// One observation of the failure detector. Consecutive equal ones are merged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Clue {
-    /// How long ago it was first seen.
+    /// The age of the first occurrence.
     pub first_ms: u64,
-    /// How long ago it was last seen.
+    /// The age of the last occurrence.
     pub last_ms: u64,
-    /// How many times it was seen.
+    /// The number of occurrences.
     pub times: u32,
     /// The evidence.
     #[serde(flatten)]
@@ -39,24 +39,24 @@ pub struct Clue {
 pub enum ClueKind {
     /// A ping of this daemon was not answered in time.
     Unanswered {
-        /// The time-out.
+        /// The ping's timeout.
         rto_ms: f64,
     },
     /// The connection broke.
     Broken,
     /// No connection could be opened.
     NotReached {
-        /// Why: `refused`, `timed_out`, `denied` or `other`.
+        /// The reason: `refused`, `timed_out`, `denied` or `other`.
         why: String,
     },
-    /// Other members were asked to ping it.
+    /// Other members were asked for an indirect probe.
     Asked {
-        /// Their names.
+        /// The names of those members.
         members: Vec<String>,
     },
-    /// One of them has answered.
+    /// A member reported the result of its indirect probe.
     Found {
-        /// Its name.
+        /// The name of the probing member.
         by: String,
         /// `life`, `silent` or `refused`.
         found: String,
@@ -65,37 +65,37 @@ pub enum ClueKind {
     Told {
         /// The name of that member.
         by: String,
-        /// The phi of that verdict.
+        /// The phi at which that member declared it down.
         phi: f64,
     },
-    /// It was suspected or declared down.
+    /// The member was suspected or declared down.
     Accused {
-        /// Its state from here on.
+        /// The member's new state.
         state: MemberState,
         /// The name of the member that decided.
         by: String,
-        /// Its phi.
+        /// The phi at that decision.
         phi: f64,
     },
-    /// It was declared down after a long silence, because too few other members can check.
+    /// The member was declared down after a long silence, because too few other members can probe it.
     GivenUp {
-        /// How long it had been silent.
+        /// The duration of the silence.
         silent_ms: u64,
     },
-    /// This daemon did not run for a while, so evidence from before does not count.
+    /// This daemon was stalled, so earlier evidence does not count.
     Voided,
     /// No member answered this daemon, so its machine may have been offline, and evidence from before does not count.
     Offline,
-    /// It answered.
+    /// The member answered a ping.
     Answered,
-    /// It confirmed that it is alive.
+    /// The member refuted a suspicion, or announced that it is alive.
     Alive {
-        /// Its incarnation since then.
+        /// The member's new incarnation.
         incarnation: u64,
     },
     /// Other members reported it alive.
     Vouched,
-    /// Its daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. It is still a member.
     Stopped,
     /// Evidence that this build does not know.
     #[serde(other)]

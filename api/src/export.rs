@@ -18,7 +18,7 @@ const CHECKSUM: &str = ",\"checksum\":\"";
 const CHECKSUM_DIGITS: usize = 8;
 const LINES: &str = ",\"lines\":";
 
-/// The lines of a complete export of these cells.
+/// Encodes these cells as a complete export.
 pub fn encode<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> String {
     let mut encoder = Encoder::default();
     encoder.push(cells) + &encoder.finish()
@@ -61,7 +61,7 @@ fn checksum(bytes: &[u8]) -> String {
     digits
 }
 
-/// Why a file is not the one that was written.
+/// The ways in which an export can be damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// A line has changed.

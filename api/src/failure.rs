@@ -8,7 +8,7 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Exit {
-    /// It is done, or the answer is yes.
+    /// Success, or the answer is yes.
     Yes = 0,
     /// The answer is no: no such key, a wait that was not met.
     No = 1,
@@ -42,7 +42,7 @@ impl Exit {
     }
 }
 
-/// Why something was not done. The kind decides the exit code and the HTTP status, in one table and nowhere else.
+/// The kind of an error. [`Kind::TABLE`] maps it to the exit code and the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -56,7 +56,7 @@ pub enum Kind {
     NoSuchMember,
     /// The write is durable here, but too few members held it in time.
     WaitNotMet,
-    /// The condition of a write does not hold; the reason says what is there.
+    /// The condition of a write does not hold; `because` has the current value.
     ConditionFailed,
     /// A check has found a fault.
     CheckFailed,
@@ -118,7 +118,7 @@ pub enum Kind {
     Superseded,
     /// The daemon is stopping.
     Leaving,
-    /// The owners of a record refuse it: it has no room there, or is not valid. The message has the reason.
+    /// The request was refused, for example by a record's owners that have no capacity. The message has the reason.
     Refused,
     /// No answer in time.
     Timeout,
@@ -194,15 +194,15 @@ impl Kind {
 pub struct Failure {
     /// The kind, for programs.
     pub kind: Kind,
-    /// What is wrong, in one line.
+    /// The error, in one line.
     pub message: String,
-    /// Why, one line each.
+    /// The causes, one line each.
     #[serde(default)]
     pub because: Vec<String>,
-    /// What to try, one command or step each.
+    /// Hints, one command or step each.
     #[serde(default, rename = "try")]
     pub tries: Vec<String>,
-    /// Which operation of a write it is about, from 0. Nothing of the write is done then.
+    /// The index of the operation that made a write fail. Nothing is written then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub op: Option<usize>,
     /// The exit code of the kind. It is sent too, for clients that do not know the kind.
@@ -232,21 +232,21 @@ impl Failure {
             .hint("chinwag members")
     }
 
-    /// About this operation of a write.
+    /// Sets the index of the failed operation.
     #[must_use]
     pub const fn at(mut self, op: usize) -> Self {
         self.op = Some(op);
         self
     }
 
-    /// With a reason.
+    /// Adds a cause.
     #[must_use]
     pub fn because(mut self, why: impl Into<String>) -> Self {
         self.because.push(why.into());
         self
     }
 
-    /// With something to try.
+    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, what: impl Into<String>) -> Self {
         self.tries.push(what.into());
@@ -276,7 +276,7 @@ impl Failure {
     }
 }
 
-/// All of it on one line, for logs; the CLI lays it out.
+/// Writes the whole failure on one line, for logs.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;

@@ -3,7 +3,7 @@
 use chinwag_base::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/grants`.
+/// The reply to `GET /v1/grants`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     /// All members that this daemon knows, the admins first and by rank, and then the evicted nodes.
@@ -13,20 +13,20 @@ pub struct Grants {
 /// The grant of a member, or its eviction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantRow {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Its role; null if it is evicted.
+    /// The role; null for an evicted node.
     pub role: Option<Role>,
     /// Appointments between the overlay's root and this admin, 1 for the founder; null if it is no admin. An admin can evict all
     /// members but the admins with the same rank or a smaller one.
     pub rank: Option<usize>,
     /// The admin that signed this; `root` for the overlay's root key.
     pub by: String,
-    /// When a guest's grant ends; null if it doesn't.
+    /// The expiry of a guest's grant; null if it never expires.
     pub ends_unix_ms: Option<u64>,
-    /// When it was evicted, by the clock of that admin; null if it is a member.
+    /// The time of the eviction, by the signer's clock; null for a member.
     pub evicted_unix_ms: Option<u64>,
 }
 
@@ -34,35 +34,35 @@ pub struct GrantRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
-    /// Its name or its id.
+    /// The member's name or id.
     pub member: String,
-    /// Its new role; it keeps its role if this is left out. A grant never takes rights away.
+    /// The new role; unchanged if absent. A grant never takes rights away.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// For how long it is a member from now on. Without this and `forever`, its membership ends when it did before.
+    /// The grant's ttl. Without this and `forever`, its expiry is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
-    /// Whether its membership no longer ends.
+    /// Remove the grant's expiry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forever: bool,
 }
 
-/// `POST /v1/evict`: puts a member out for good.
+/// `POST /v1/evict`: removes a member permanently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvictRequest {
-    /// Its whole name or its id.
+    /// The member's full name or its id.
     pub member: String,
     /// The overlay's root code. It evicts any member, and makes this daemon an admin if it is none afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
-    /// Of what the member has signed as an admin, renew only what is about these nodes. Without this, everything is renewed.
+    /// If the member is an admin, sign its grants and evictions again only for these nodes; for all if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
     /// Nodes that the member has evicted as an admin, and that are to be members again. They get a new grant if they need one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmit: Vec<NodeId>,
-    /// Only say what would happen.
+    /// Return the plan, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -70,27 +70,28 @@ pub struct EvictRequest {
 /// A grant or an eviction that an evicted admin had signed, and this daemon signs again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewed {
-    /// The name of its subject.
+    /// The name of the granted or evicted node.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Whether it stays out. Otherwise it stays in, as a member or a reader.
+    /// Whether it is an eviction. Otherwise it is a grant as member or reader.
     pub evicted: bool,
 }
 
-/// `POST /v1/evict`.
+/// The reply to `POST /v1/evict`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evicted {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// What it had signed as an admin, or an admin that it has appointed, and is signed by this daemon now.
+    /// The grants and evictions by the evicted admin, and by admins that it appointed, which this daemon has signed
+    /// again.
     pub renewed: Vec<Renewed>,
     /// Connected members that know of the eviction.
     pub informed: usize,
     /// Connected members.
     pub connected: usize,
-    /// How long that took.
+    /// The time until those members knew.
     pub after_ms: u64,
 }

@@ -5,7 +5,7 @@ use crate::event::What;
 use chinwag_base::{Generation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The query of `GET /v1/history`: everything without it, else what came after a second.
+/// The query of `GET /v1/history`. Without it, the reply is the full history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
@@ -23,18 +23,18 @@ pub struct HistoryQuery {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum History {
-    /// Everything that is recorded.
+    /// The full history.
     Whole(WholeHistory),
-    /// The seconds after the one that was asked for; the rows are the same as before.
+    /// The seconds after `after`, if the rows are unchanged.
     Since(HistorySince),
 }
 
-/// Everything that is recorded.
+/// The full history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WholeHistory {
     /// The name of the daemon.
     pub name: String,
-    /// Its process life, in hexadecimal.
+    /// The daemon's generation, in hexadecimal.
     #[serde(with = "crate::status::generation")]
     pub generation: Generation,
     /// Changes when a member gets a row or loses it, and with each start of the daemon.
@@ -43,36 +43,36 @@ pub struct WholeHistory {
     pub members: Vec<HistoryMember>,
     /// Complete seconds, at most 900.
     pub seconds: HistoryRows,
-    /// Complete minutes, at most 1,440. The mark of a minute is the worst of its seconds.
+    /// Complete minutes, at most 1,440. A minute has the worst state of its seconds.
     pub minutes: HistoryRows,
 }
 
 /// A member that has a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryMember {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
 }
 
 /// A row for each member, with a byte for each second or minute, the oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryRows {
-    /// When the first byte begins.
+    /// The start of the first second or minute.
     pub from_unix_s: u64,
-    /// The marks of each member.
+    /// The states of each member.
     pub rows: Vec<Base64>,
-    /// How many changes became visible on the daemon, 255 at most.
+    /// The number of changes that became visible in each step, capped at 255.
     pub writes: Base64,
-    /// The worst mark of all members that have no row.
+    /// The worst state of all members that have no row.
     pub others: Base64,
 }
 
-/// What was recorded since a second.
+/// The history since a given second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistorySince {
-    /// As in the request.
+    /// The unchanged revision of the rows.
     pub rows_rev: u64,
     /// The new seconds.
     pub seconds: HistoryColumns,
@@ -81,13 +81,13 @@ pub struct HistorySince {
 /// A column for each second, with a byte for each member that has a row.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryColumns {
-    /// When the first column begins.
+    /// The time of the first column.
     pub from_unix_s: u64,
-    /// The marks of each second, in the order of the members.
+    /// The states of each second, in the order of the members.
     pub columns: Vec<Base64>,
-    /// How many changes became visible on the daemon, 255 at most.
+    /// The number of changes that became visible in each step, capped at 255.
     pub writes: Base64,
-    /// The worst mark of all members that have no row.
+    /// The worst state of all members that have no row.
     pub others: Base64,
 }
 
@@ -95,7 +95,7 @@ pub struct HistoryColumns {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WritesQuery {
-    /// At most so many; the daemon keeps 256.
+    /// The most changes to return; the daemon keeps 256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
@@ -110,29 +110,29 @@ pub struct Writes {
 /// A change, and the members that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatestWrite {
-    /// When it became visible here, by this daemon's clock.
+    /// The time at which the change became visible, by this daemon's clock.
     pub at_unix_ms: u64,
     /// The key.
     pub key: String,
-    /// The field of it that changed: the names down to it.
+    /// The path of the changed field; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// What happened. A long value is cut.
+    /// The operation and its result. A long value is truncated.
     #[serde(flatten)]
     pub what: What,
-    /// Whether the value was cut.
+    /// Whether the value is truncated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,
     /// The name of the member that wrote it.
     pub origin: String,
-    /// How many members have it, as far as this daemon knows; this one is counted.
+    /// The number of members known to have the write, including this one.
     pub on: u64,
-    /// How many members there are, online or not.
+    /// The number of all members, online or not.
     pub of: u64,
     /// The time from the write, by its writer's clock, until this daemon knew that all members have it. Null while a member
     /// lacks it.
     pub after_ms: Option<u64>,
-    /// The names of members that are not known to have it; of many only some.
+    /// The names of members that are not known to have it. A long list is truncated.
     #[serde(default)]
     pub lacked_by: Vec<String>,
 }

@@ -3,10 +3,10 @@
 use crate::paths;
 use serde::{Deserialize, Serialize};
 
-/// `GET /` and `GET /v1`.
+/// The reply to `GET /` and `GET /v1`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
-    /// Everything that can be requested.
+    /// All endpoints.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -17,11 +17,11 @@ pub struct Endpoint {
     pub method: String,
     /// The path. A word in capitals stands for a name, percent-encoded: a slash in it is `%2F`.
     pub path: String,
-    /// What it does.
+    /// A short description.
     pub what: String,
 }
 
-/// Each endpoint's method, path, what follows the path, and what it does.
+/// Each endpoint's method, base path, path suffix and description.
 const ENDPOINTS: [(&str, &str, &str, &str); 43] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
@@ -69,7 +69,7 @@ const ENDPOINTS: [(&str, &str, &str, &str); 43] = [
 ];
 
 impl Index {
-    /// All of it.
+    /// The index of all endpoints.
     pub fn all() -> Self {
         let endpoint = |(method, base, rest, what): (&str, &str, &str, &str)| Endpoint {
             method: method.to_owned(),

@@ -1,6 +1,6 @@
-//! Parsing requests, with errors in the words of JSON.
+//! Request parsing, with error messages in JSON's terms.
 //!
-//! serde's errors name Rust's types, such as `unit` and `map`. [`explain`] says the same in the words of JSON.
+//! serde's errors name Rust's types, such as `unit` and `map`. [`explain`] translates them.
 
 use crate::failure::{Failure, Kind};
 use serde::de::DeserializeOwned;
@@ -14,16 +14,16 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| refused(explain(&error)))
 }
 
-/// The refusal of a request's body.
+/// The error for an invalid request body.
 pub(crate) fn refused(why: impl Into<String>) -> Failure {
     Failure::new(Kind::BadRequest, "the request's body is not valid").because(why)
 }
 
-/// What is wrong with a text that should be JSON of some type.
+/// Describes a parse error in JSON's terms.
 pub fn explain(error: &serde_json::Error) -> String {
     let place = format!("line {}, column {}", error.line(), error.column());
     let full = error.to_string();
-    // An error in a value that was parsed before has no place.
+    // An error in a value that was parsed before has no line and column.
     let words = full.split(" at line ").next().unwrap_or_default();
     match error.classify() {
         Category::Eof if error.line() <= 1 && error.column() == 0 => {
@@ -36,7 +36,7 @@ pub fn explain(error: &serde_json::Error) -> String {
     }
 }
 
-/// An error of serde's, or of a parser that it called, without the names of Rust's types.
+/// Replaces the names of Rust's types in a serde error message.
 pub fn plain(words: &str) -> String {
     if let Some(field) = words.strip_prefix("missing field ") {
         return format!("{field} is missing");
@@ -90,7 +90,7 @@ fn expected_in_json(expected: &str) -> String {
     }
 }
 
-/// Why this is no value of a key: `None` if it is a text.
+/// Explains why `value` can't be a register's value; `None` if it is a string.
 pub(crate) fn not_a_value(name: &str, value: &serde_json::Value) -> Option<String> {
     let found = match value {
         serde_json::Value::String(_) => return None,

@@ -7,6 +7,6 @@ use serde::{Deserialize, Serialize};
 /// lost. An empty list heals all cuts. To cut a network in two, each daemon gets the members on the other side.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabCut {
-    /// The members.
+    /// The members to cut off.
     pub ids: Vec<NodeId>,
 }

@@ -1,4 +1,4 @@
-//! Leaving an overlay for good.
+//! Leaving an overlay permanently.
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub struct LeaveRequest {
 pub struct LeaveReply {
     /// The member's name.
     pub name: String,
-    /// The process.
+    /// The daemon's process id.
     pub pid: u32,
     /// Whether another member has stored the leave. If not, the others count this member until an admin evicts it.
     pub confirmed: bool,
@@ -29,7 +29,7 @@ pub struct LeaveReply {
     pub archive: PathBuf,
 }
 
-/// `GET /v1/leave`: what a leave has still to hand over.
+/// The reply to `GET /v1/leave`: the data that is still to be handed over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandOver {
     /// Writes that no other member is known to have.

@@ -1,24 +1,24 @@
-//! The contract of the HTTP API: request and reply types, exit codes, error shape.
+//! The HTTP API's request and reply types, its errors and exit codes, and a client.
 //!
-//! The API is HTTP/JSON on a daemon's Unix socket, with server-sent events where something goes on. It is the only
-//! door to a daemon, so that the CLI, curl, a web page and other languages cannot drift apart. This crate is the
-//! door's frame: the daemon answers with these types, the CLI reads them, and the tests here hold their text still.
+//! The API is HTTP/JSON on a daemon's Unix socket, with server-sent events for streams. The CLI, the web page and curl
+//! all use it, and nothing else reaches a daemon. The daemon replies with these types, the CLI reads them, and this
+//! crate's tests pin their JSON.
 //!
-//! # Manners of the JSON
+//! # JSON conventions
 //! - Every reply is one object whose `"schema"` is `chinwag.NAME/VERSION` ([`Schema`]). Fields may be added within a
-//!   version; none changes its meaning or goes away. A reader ignores what it does not know.
+//!   version; none changes its meaning or is removed. Clients ignore unknown fields.
 //! - Keys are `snake_case` with their unit last: `uptime_ms`, `expires_unix_ms`.
 //! - Ids, digests and generations are text: they have more digits than a JSON number keeps in most languages.
 //! - A value is bytes. Alone it is `"value"` when it is UTF-8 and `"value_base64"` when it is not; in a list it is a
 //!   string or `{"base64": "…"}` ([`Bytes`]).
-//! - A refusal is `chinwag.error/1` ([`Failure`]), whose kind decides the HTTP status and the exit code ([`Kind`]).
+//! - An error is `chinwag.error/1` ([`Failure`]), whose kind decides the HTTP status and the exit code ([`Kind`]).
 //!
 //! | request | reply |
 //! |---|---|
 //! | `GET /v1/version` | [`Version`] |
 //! | `GET /v1/status` | [`Status`] |
 //! | `GET /v1/members` | [`Members`] |
-//! | `GET /v1/explain/NAME`, the name or the id of a member, or enough of it | [`Explained`] |
+//! | `GET /v1/explain/NAME`, with a member's name, id, or a unique prefix | [`Explained`] |
 //! | `GET /v1/reach` | [`Reach`] |
 //! | `GET /v1/history?after=SECOND&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
@@ -42,7 +42,7 @@
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
 //! | `GET /v1/convergence?online&timeout_ms=` | [`Convergence`] |
-//! | `GET /v1/diff/NAME`, the name or the id of a member, or enough of it | [`Diff`] |
+//! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
 //! | `POST /v1/dht/write` [`DhtWrite`] | [`DhtWritten`] |
 //! | `GET /v1/dht/cells/KEY?quorum=&siblings&trace&timeout_ms=` | [`DhtCell`] |

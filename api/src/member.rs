@@ -13,11 +13,11 @@ pub struct Members {
     /// With `all=true`, the nodes that are no longer members, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerMember>,
-    /// What makes the list doubtful: `offline` if this machine seems to be cut off, `silent` if either it is or the members
-    /// that do not answer are gone.
+    /// Local problems that make the list unreliable: `offline` if this machine seems to be cut off, and `silent` if
+    /// either that is so or the unresponsive members are down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// The measured part of this daemon's pings to live members that fails.
+    /// The fraction of this daemon's pings to live members that fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_loss: Option<f64>,
 }
@@ -36,27 +36,27 @@ pub struct MembersQuery {
 pub struct FormerMember {
     /// Its last name.
     pub name: String,
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
-    /// Why it is no member.
+    /// The reason for its removal.
     pub removal: Removal,
-    /// Since when, by the clock of the removal's signer.
+    /// The time of the removal, by its signer's clock.
     pub at_unix_ms: u64,
 }
 
-/// Why a node is no longer a member.
+/// The reason why a node is no longer a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Removal {
-    /// It has left.
+    /// The node has left.
     Left,
-    /// It was evicted, or the admin behind its grant was.
+    /// The node was evicted, or the admin that signed its grant was.
     Evicted,
-    /// It was a guest, and its grant has ended.
+    /// The node was a guest, and its grant has expired.
     Expired,
 }
 
-/// As in JSON.
+/// Writes the name that JSON uses.
 impl fmt::Display for Removal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -67,24 +67,24 @@ impl fmt::Display for Removal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
-    /// It answers.
+    /// The member answers pings.
     Alive,
-    /// It does not answer, and may refute the suspicion.
+    /// The member doesn't answer, and can still refute the suspicion.
     Suspect,
-    /// It does not answer, and neither do others reach it.
+    /// The member answers neither direct nor indirect probes.
     Down,
-    /// Its daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. It is still a member.
     Stopped,
 }
 
-/// As in JSON.
+/// Writes the name that JSON uses.
 impl fmt::Display for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
 }
 
-/// How a member is connected.
+/// The route of the connection to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Via {
@@ -94,37 +94,38 @@ pub enum Via {
     Relay,
 }
 
-/// One member. What this daemon does not measure itself is null.
+/// One member. Values that this daemon doesn't measure are null.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name. Where members share a name, the end of the id follows: `raspberrypi~q7Vf`.
+    /// The member's name. If several members share it, the end of the id follows: `raspberrypi~q7Vf`.
     pub name: String,
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
     /// Whether it is the daemon that answers.
     #[serde(rename = "self", default)]
     pub is_self: bool,
-    /// Its state.
+    /// The member's state.
     pub state: MemberState,
     /// Down by its silence alone, because no other member could check it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
-    /// For how long it has been down or stopped while this daemon ran, summed over this daemon's restarts; absent if it is online.
+    /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent if it is
+    /// online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_ms: Option<u64>,
-    /// What it reports to be wrong with itself, such as `disk_full`; null if nothing is.
+    /// A problem that the member reports about itself, such as `disk_full`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// How suspicious its silence is: -log10 of the probability that a live member is silent for so long.
+    /// The suspicion level: -log10 of the probability that a live member is silent for this long.
     pub phi: Option<f64>,
-    /// Its own version number, which it raises to refute.
+    /// The member's incarnation, which it raises to refute a suspicion.
     pub incarnation: u64,
-    /// Its process life, in hexadecimal.
+    /// The member's generation, in hexadecimal.
     #[serde(with = "generation")]
     pub generation: Generation,
-    /// Round trip.
+    /// The smoothed round-trip time.
     pub rtt_ms: Option<f64>,
-    /// How long ago it was last heard.
+    /// The time since the last message from the member.
     pub heard_ms: Option<u64>,
     /// Operations that this daemon has and the member lacked at the last exchange.
     pub behind: Option<u64>,
@@ -133,20 +134,20 @@ pub struct Member {
     /// The address that its connection uses. Without a connection, the one that most likely leads there from this machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Address>,
-    /// How it is connected; null if it isn't.
+    /// The route of its connection; null if there is none.
     pub via: Option<Via>,
     /// The name of the member that relays its connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<String>,
     /// All addresses that it announces, the most useful from this machine first.
     pub addresses: Vec<Address>,
-    /// Its tags.
+    /// The member's tags.
     #[serde(default, skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
     /// The time after which a ping to it counts as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto_ms: Option<f64>,
-    /// The mean stall that it admits. Detection allows for it.
+    /// The mean duration of the stalls that the member reports. The failure detector allows for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
     /// The names of the members that suspect it.

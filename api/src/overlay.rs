@@ -1,78 +1,78 @@
-//! Making, inviting to, joining and leaving an overlay.
+//! Creating and joining an overlay, invites, and stopping a daemon.
 
 use chinwag_base::{Address, NodeId, OverlayId, OverlayName, Role};
 use serde::{Deserialize, Serialize};
 
-/// An overlay.
+/// An overlay's name and id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
-    /// What its members call it.
+    /// The overlay's name.
     pub name: OverlayName,
     /// The hash of its root key.
     pub id: OverlayId,
 }
 
-/// `POST /v1/init`: makes an overlay with this daemon as its first admin.
+/// `POST /v1/init`: creates an overlay with this daemon as its first admin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
-    /// What to call it.
+    /// The new overlay's name.
     pub name: OverlayName,
     /// Keep the overlay's root key on the daemon's disk. Without this, only the reply has it.
     #[serde(default)]
     pub keep_root: bool,
 }
 
-/// `POST /v1/init`.
+/// The reply to `POST /v1/init`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitReply {
     /// The new overlay.
     pub overlay: Overlay,
     /// The member's name.
     pub name: String,
-    /// The node.
+    /// The member's id.
     pub id: NodeId,
     /// The root code. It evicts any member.
     pub root: String,
 }
 
-/// `POST /v1/invite`. What is left out has the daemon's default: one use, ten minutes, role `member`.
+/// `POST /v1/invite`. The defaults are one use, ten minutes and the role `member`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InviteRequest {
-    /// How many nodes may join by it.
+    /// The number of nodes that may join with the invite.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// For how long.
+    /// The invite's ttl.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_s: Option<u64>,
-    /// As what they join.
+    /// The role of the joining nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// For how long each is a member after the invite has ended; for ever if this is left out.
+    /// The time that their grants outlast the invite; they never expire if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
 }
 
-/// `POST /v1/invite`.
+/// The reply to `POST /v1/invite`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteReply {
     /// The token for `chinwag join`. It is a secret until it is used up.
     pub token: String,
     /// The overlay.
     pub overlay: Overlay,
-    /// How many nodes may join by it.
+    /// The number of nodes that may join with the invite.
     pub uses: u32,
-    /// As what they join.
+    /// The role of the joining nodes.
     pub role: Role,
-    /// For how long each is a member after that; left out if for ever.
+    /// The time that their grants outlast the invite; absent if they never expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
-    /// When it ends.
+    /// The invite's expiry time.
     pub expires_unix_ms: u64,
-    /// How long that is from now.
+    /// The time until the invite expires.
     pub expires_in_s: u64,
-    /// Where the token says that the inviter listens.
+    /// The inviter's addresses in the token.
     pub addresses: Vec<Address>,
     /// Live admins with a public address, whose invites work from anywhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -92,25 +92,25 @@ pub struct JoinRequest {
     /// Forget the keys that this daemon holds, once the inviter has admitted it. Save them first: `chinwag join` does.
     #[serde(default)]
     pub leave_keys: bool,
-    /// How long to try.
+    /// The timeout of the join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// `POST /v1/join`, answered once the daemon is a member and has met its inviter's state.
+/// The reply to `POST /v1/join`, sent once the daemon is a member and has exchanged state with the inviter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinReply {
     /// The overlay.
     pub overlay: Overlay,
     /// The inviter.
     pub through: Through,
-    /// How long it took.
+    /// The duration of the join.
     pub after_ms: u64,
     /// All members, online or not, including this one.
     pub members: u64,
     /// Live keys.
     pub keys: u64,
-    /// Of a former member that has joined again: its writes that the overlay lacks. Left out if there are none.
+    /// Writes from an earlier membership that the overlay lacks; absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsent: Option<Unsent>,
 }
@@ -118,7 +118,7 @@ pub struct JoinReply {
 /// Keys with writes that a former member never sent. They are not in the overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsent {
-    /// Their number.
+    /// The number of keys.
     pub keys: u64,
     /// The path of the file that has them, for `chinwag import`.
     pub file: String,
@@ -127,9 +127,9 @@ pub struct Unsent {
 /// The inviter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Through {
-    /// Its name.
+    /// The inviter's name.
     pub name: String,
-    /// Where it was reached.
+    /// The address at which the inviter was reached.
     pub address: Option<Address>,
 }
 
@@ -142,11 +142,11 @@ pub struct StopRequest {
     pub restart: bool,
 }
 
-/// `POST /v1/stop`: answered before the daemon ends.
+/// The reply to `POST /v1/stop`, sent before the daemon ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopReply {
     /// The member's name.
     pub name: String,
-    /// The process. After a restart it is the same one.
+    /// The daemon's process id, which a restart keeps.
     pub pid: u32,
 }

@@ -1,4 +1,4 @@
-//! The API's paths, and the escaping of what stands in them.
+//! The API's paths, and percent-encoding for their segments and queries.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -99,12 +99,12 @@ fn below(base: &str, key: &str, field: &[String]) -> String {
     format!("{base}/{}{fields}", escape(key))
 }
 
-/// The key and the names of fields that such a path has; `None` if it has none, or a broken escape.
+/// Parses the key and the field path from a cell's path; `None` if there is no key, or an escape is malformed.
 pub fn cell_of(path: &str) -> Option<(String, Vec<String>)> {
     names_below(CELLS, path)
 }
 
-/// The same of a trace's path.
+/// Like [`cell_of`], for a trace's path.
 pub fn trace_of(path: &str) -> Option<(String, Vec<String>)> {
     names_below(TRACE, path)
 }
@@ -122,7 +122,7 @@ pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// Undoes [`escape`]. `None` for a broken escape or for what is not UTF-8.
+/// Reverses [`escape`]. `None` for a malformed escape, or if the result is not UTF-8.
 pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
     // The crate keeps a malformed escape as it is, which would give a key two spellings.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
@@ -132,7 +132,7 @@ pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
     percent_decode_str(text).decode_utf8().ok()
 }
 
-/// These fields as a query, with its question mark; nothing if none has a value. A flag that is set is its name alone.
+/// Encodes the fields as a query string with its `?`; empty if none has a value. A set flag is its bare name.
 pub fn query(fields: &impl Serialize) -> String {
     let fields = serde_json::to_value(fields).expect("a query encodes, because its fields are plain values");
     let mut text = String::new();
@@ -148,7 +148,7 @@ pub fn query(fields: &impl Serialize) -> String {
     text
 }
 
-/// Reads a flag of a query: present means yes, unless it says no.
+/// Parses a query flag. A bare name means true.
 pub(crate) fn flag<'de, D: Deserializer<'de>>(d: D) -> Result<bool, D::Error> {
     match String::deserialize(d)?.as_str() {
         "" | "1" | "true" | "yes" => Ok(true),

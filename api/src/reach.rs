@@ -1,10 +1,10 @@
-//! Which members answer a call, and which cannot reach each other.
+//! Connectivity between all members.
 
 use crate::member::MemberState;
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/reach`: calls all members that are alive or suspect, and has each report the members that it hears.
+/// The reply to `GET /v1/reach`, which asks each alive or suspect member to ping its peers and report the results.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reach {
     /// The time until the last answer, or until this daemon stopped waiting.
@@ -13,7 +13,7 @@ pub struct Reach {
     pub answers: Vec<ReachAnswer>,
     /// The members that did not answer.
     pub missing: Vec<ReachMember>,
-    /// The members that were not called, because they are down or stopped.
+    /// The members that were not asked, because they are down or stopped.
     #[serde(default)]
     pub down: Vec<ReachMember>,
 }
@@ -21,43 +21,43 @@ pub struct Reach {
 /// The answer of one member.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReachAnswer {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
     /// The time until its answer arrived.
     pub after_ms: f64,
-    /// How many others it heard since it was called. In a large overlay a member listens to some of the others only.
+    /// The number of peers that answered its pings. In a large overlay a member pings only some of the others.
     pub hears: u32,
-    /// The members that it should hear and does not, of those that were called. At most 64.
+    /// The asked members that didn't answer its pings; at most 64.
     pub unheard: Vec<Unheard>,
-    /// How many more there are, without those that it has declared down.
+    /// The number of further such members, except those that it has declared down.
     pub more: u32,
 }
 
 /// A member as one daemon knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReachMember {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// Its state, as the asked daemon sees it.
+    /// The member's state, as this daemon sees it.
     pub state: MemberState,
 }
 
-/// A member that another one does not hear.
+/// A member that another member can't reach.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unheard {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// Why.
+    /// The reason.
     pub why: Hindrance,
 }
 
-/// Why one member does not hear another.
+/// The reason why one member can't reach another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -66,7 +66,7 @@ pub enum Hindrance {
     Silent,
     /// No connection to it could be opened.
     Unconnected,
-    /// It has been declared down.
+    /// The reporting member has declared it down.
     Down,
     /// A reason that this build does not know.
     #[serde(other)]

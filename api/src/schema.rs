@@ -4,7 +4,7 @@ use chinwag_base::key::{is_unprintable, printable};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A reply with a name of its own, such as `chinwag.members/1`.
+/// A reply type with a versioned schema name, such as `chinwag.members/1`.
 pub trait Schema: Serialize {
     /// The name and the version.
     const SCHEMA: &'static str;
@@ -24,8 +24,8 @@ pub fn to_json<T: Schema>(reply: &T) -> String {
         .expect("a reply encodes, because its maps have text for keys and its types never fail")
 }
 
-/// The same with every character escaped that can control a terminal. JSON itself escapes only the ASCII ones.
-/// Such characters occur in strings only, so the meaning stays.
+/// Like [`to_json`], but escapes every character that can control a terminal; JSON itself escapes only the ASCII ones.
+/// Such characters occur only in strings, so the meaning is unchanged.
 pub fn to_printable_json<T: Schema>(reply: &T) -> String {
     let text = to_json(reply);
     if !text.contains(is_unprintable) {
@@ -42,10 +42,10 @@ pub fn to_printable_json<T: Schema>(reply: &T) -> String {
     escaped
 }
 
-/// Reads what [`to_json`] writes, and the same without a schema, as a person may write it.
+/// Parses the output of [`to_json`]. The schema may be missing, as in hand-written input.
 ///
 /// # Errors
-/// What is not understood.
+/// The parser's message, or the mismatch of the schemas.
 pub fn from_json<T: Schema + DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     #[derive(serde::Deserialize)]
     struct Named {
@@ -58,7 +58,7 @@ pub fn from_json<T: Schema + DeserializeOwned>(json: &[u8]) -> Result<T, String>
     serde_json::from_slice(json).map_err(|e| e.to_string())
 }
 
-/// Gives types their schema, one row each.
+/// Implements [`Schema`] for each listed type.
 macro_rules! schemas {
     ($($type:ty => $schema:literal,)*) => {
         $(impl $crate::schema::Schema for $type { const SCHEMA: &'static str = $schema; })*
@@ -66,7 +66,7 @@ macro_rules! schemas {
         #[cfg(test)]
         pub(crate) const SCHEMAS: &[&str] = &[$($schema),*];
 
-        /// The text of what `text` says, read as the type of this schema.
+        /// Parses `text` as the type of this schema, and encodes it again.
         #[cfg(test)]
         pub(crate) fn rewritten(schema: &str, text: &str) -> String {
             match schema {

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What `POST /v1/snapshot` answers.
+/// The reply to `POST /v1/snapshot`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotTaken {
-    /// Its name: the time in UTC, such as `2026-12-23-023713`.
+    /// The snapshot's name: its time in UTC, such as `2026-12-23-023713`.
     pub name: String,
     /// Number of keys.
     pub keys: u64,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// `GET /v1/version`.
+/// The reply to `GET /v1/version`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// The release, such as `0.1.0`.
@@ -18,34 +18,34 @@ pub struct Version {
     pub protocol_min: u16,
 }
 
-/// Conflicts that a status counts: the daemon does nothing else meanwhile. `GET /v1/keys?conflicts` lists all.
+/// The most conflicts that a status counts, because counting blocks the daemon. `GET /v1/keys?conflicts` lists all.
 pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
-/// `GET /v1/status`.
+/// The reply to `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     /// The member's name.
     pub name: String,
-    /// The node.
+    /// The member's id.
     pub id: NodeId,
-    /// This process life, in hexadecimal.
+    /// The process's generation, in hexadecimal.
     #[serde(with = "generation")]
     pub generation: Generation,
     /// The overlay, if it belongs to one.
     pub overlay: Option<Overlay>,
     /// The role that its grant gives it; null without an overlay.
     pub role: Option<Role>,
-    /// The process.
+    /// The daemon's process id.
     pub pid: u32,
     /// The release.
     pub version: String,
     /// The wire protocol.
     pub protocol: u16,
-    /// How long the process has run.
+    /// The time since the process started.
     pub uptime_ms: u64,
     /// Whether there are no `problems`.
     pub healthy: bool,
-    /// What is wrong, such as a full disk.
+    /// Current problems, such as a full disk.
     #[serde(default)]
     pub problems: Vec<Problem>,
     /// Members by state, this one among them.
@@ -60,12 +60,12 @@ pub struct Status {
     pub conflicts: u64,
     /// The digest of the whole replicated state. Equal digests mean equal state.
     pub digest: Digest,
-    /// How many of all members are known to have this state.
+    /// The number of members that are known to have this state.
     pub in_step: InStep,
     /// Writes that no other member has acknowledged. Zero if there is no other member.
     #[serde(default)]
     pub only_here: u64,
-    /// Progress of the transfer of whole cells, while this daemon is new or was away for long.
+    /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coming: Option<Coming>,
     /// Anti-entropy and pushes.
@@ -73,9 +73,9 @@ pub struct Status {
     /// Records of the DHT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dht: Option<DhtStatus>,
-    /// Where it listens for members.
+    /// The addresses on which the daemon listens for members.
     pub addresses: Vec<Address>,
-    /// How other networks reach it; left out if it listens on loopback only.
+    /// Reachability from other networks; absent if the daemon listens on loopback only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reach: Option<Reachability>,
     /// The Kademlia gateway; left out without `--open`.
@@ -87,22 +87,22 @@ pub struct Status {
     pub data: PathBuf,
 }
 
-/// How a daemon is reached from other networks.
+/// A daemon's reachability from other networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reachability {
-    /// For programs.
+    /// The classification.
     pub kind: ReachKind,
-    /// For people, with the members that need a relay.
+    /// A description, which names the members that need a relay.
     pub message: String,
 }
 
-/// What is between a daemon and the internet.
+/// The kind of NAT or firewall between a daemon and the internet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReachKind {
-    /// It has a public or forwarded address, and a member has connected from the internet.
+    /// The daemon has a public or forwarded address, and a member has connected from the internet.
     Open,
-    /// It has such an address, and no member has connected yet.
+    /// The daemon has a public or forwarded address, but no member has connected to it yet.
     Public,
     /// A NAT or firewall that opens when both members dial.
     EasyNat,
@@ -119,7 +119,7 @@ pub enum ReachKind {
 pub struct KadGatewayStatus {
     /// Its libp2p peer id, which differs from the node's.
     pub peer: String,
-    /// Where it listens: whole multiaddrs, with the peer id at their end.
+    /// The gateway's multiaddrs, each ending with the peer id.
     pub addresses: Vec<String>,
     /// Connections at this moment.
     #[serde(default)]
@@ -129,10 +129,10 @@ pub struct KadGatewayStatus {
     pub refused: BTreeMap<String, u64>,
 }
 
-/// A transfer of whole cells from another member.
+/// The progress of a state transfer from another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coming {
-    /// The member that sends them.
+    /// The sender's name.
     pub from: String,
     /// Cells that have arrived.
     pub cells: u64,
@@ -141,10 +141,10 @@ pub struct Coming {
     pub of: Option<u64>,
 }
 
-/// Something that is wrong.
+/// A health problem.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// Its stable name, such as `storage` or `clock_ahead`.
+    /// The problem's stable name, such as `storage` or `clock_ahead`.
     pub kind: String,
     /// The problem, in a sentence.
     pub message: String,
@@ -175,13 +175,13 @@ impl Counts {
 pub struct Phi {
     /// The name of the member.
     pub name: String,
-    /// Its phi.
+    /// The member's current phi.
     pub phi: f64,
     /// The phi at which it is declared down.
     pub down_at: f64,
 }
 
-/// How many members have the same state. Both numbers include this daemon.
+/// The number of members that are in sync. Both counts include this daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct InStep {
     /// Online members whose last known digest is that of this daemon.
@@ -195,15 +195,15 @@ pub struct InStep {
 pub struct Gossip {
     /// Writes and received entries that wait for the disk.
     pub queue: u64,
-    /// How many may wait before writes are refused.
+    /// The queue's capacity; further writes are refused.
     pub queue_max: u64,
-    /// Anti-entropy rounds a second, lately.
+    /// The recent rate of anti-entropy rounds.
     #[serde(default)]
     pub rounds_per_s: Option<f64>,
-    /// Bytes received a second, lately.
+    /// The recent rate of received bytes.
     #[serde(default)]
     pub in_bytes_per_s: Option<f64>,
-    /// Bytes sent a second, lately.
+    /// The recent rate of sent bytes.
     #[serde(default)]
     pub out_bytes_per_s: Option<f64>,
 }
@@ -211,9 +211,9 @@ pub struct Gossip {
 /// `GET /healthz` (the process answers and its disk takes writes) and `GET /readyz` (it can serve clients now).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// Whether all is well; also the HTTP status, 200 or 503.
+    /// Whether there are no problems. The HTTP status is 200 then, and 503 otherwise.
     pub ok: bool,
-    /// What is not.
+    /// The problems that make the check fail.
     #[serde(default)]
     pub problems: Vec<Problem>,
 }

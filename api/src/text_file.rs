@@ -9,10 +9,10 @@ pub const MARK: &[u8] = b"\xef\xbb\xbf";
 /// Bytes of a settings or invite file: a thousand times what people write, so that a wrong path fails soon.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// A file that is no UTF-8 text.
+/// A recognised format other than UTF-8 text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Foreign {
-    /// Its format.
+    /// The format's name.
     pub format: &'static str,
     /// The shell command that reads it from standard input and writes it as text.
     pub filter: &'static str,
@@ -38,7 +38,7 @@ pub fn foreign(first: &[u8]) -> Option<Foreign> {
 /// Reads a whole text file of at most 4 MiB, without its byte order mark.
 ///
 /// # Errors
-/// The system's, and `InvalidData` with the reason for what is no UTF-8 text.
+/// I/O errors, and `InvalidData` with the reason if the file is too large or not UTF-8.
 pub fn read(path: &Path) -> io::Result<String> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut bytes = Vec::new();

@@ -1,8 +1,8 @@
-//! The exact text of each reply and request. A change here is a change of the contract.
+//! Golden JSON of each reply and request. A change here is a change of the API.
 
 use crate::*;
 
-/// At least one text of each reply.
+/// At least one sample of each reply.
 const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET","path":"/v1/status","what":"the daemon's state and its problems"}]}
 {"schema":"chinwag.version/1","version":"0.1.0","protocol":1,"protocol_min":1}
 {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","generation":"abc","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"role":"admin","pid":7,"version":"0.1.0","protocol":1,"uptime_ms":252000,"healthy":false,"problems":[{"kind":"storage","message":"the disk is full"}],"members":{"alive":2,"suspect":1,"down":0,"stopped":0},"phi_highest":{"name":"gamma","phi":5.1,"down_at":8.0},"keys":1204,"conflicts":2,"digest":"9c1fa07e000000000000000000000000","in_step":{"members":2,"of":3},"only_here":4,"coming":{"from":"beta","cells":7,"of":9},"gossip":{"queue":0,"queue_max":256,"rounds_per_s":5.0,"in_bytes_per_s":null,"out_bytes_per_s":null},"dht":{"records":3,"bytes":12288,"owners":3,"handing_off":0},"addresses":["/ip4/127.0.0.1/tcp/41731"],"gateway":{"peer":"12D3KooW","addresses":["/ip4/127.0.0.1/tcp/7172/p2p/12D3KooW"],"connections":1,"refused":{"read_only":2}},"socket":"/run/alpha.sock","data":"/data"}
@@ -138,7 +138,7 @@ fn writes_to_the_dht() {
 }
 
 proptest::proptest! {
-    /// Whatever a client sends as a request, a daemon as a reply or anybody as a file: read or refused.
+    /// Arbitrary input is parsed or rejected without a panic, and parsed requests round-trip.
     #[test]
     fn any_json_is_read_or_refused(
         noise in ".{0,60}",

@@ -1,4 +1,4 @@
-//! The way of a write to each member.
+//! The route of a write to each member.
 
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
@@ -7,40 +7,40 @@ use serde::{Deserialize, Serialize};
 /// each member's own clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
-    /// What was written: the key, or a field of it.
+    /// The written key or field.
     pub key: String,
-    /// The write, as the log names it.
+    /// The write's dot, as the log prints it.
     pub dot: String,
     /// The name of the member that made it.
     pub writer: String,
     /// The id of that member.
     pub writer_id: NodeId,
-    /// When, by the writer's clock.
+    /// The time of the write, by the writer's clock.
     pub written_unix_ms: u64,
     /// The answer of each member: the writer first, then in the order of arrival.
     pub members: Vec<TraceMember>,
 }
 
-/// What one member answers about a write.
+/// One member's report on a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceMember {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// How the write arrived there.
+    /// The route by which the write reached the member.
     pub path: TracePath,
     /// The member that sent it; null for a client's write, and where it is unknown.
     pub from: Option<String>,
     /// The id of that member.
     pub from_id: Option<NodeId>,
-    /// When it was received there, or asked for by a client, by that member's clock.
+    /// The time at which the member received the write, by its own clock.
     pub arrived_unix_ms: Option<u64>,
-    /// When it was durable and visible there.
+    /// The time at which the write became durable and visible on the member.
     pub durable_unix_ms: Option<u64>,
 }
 
-/// How a write arrived at a member.
+/// The route by which a write reached a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TracePath {
@@ -50,9 +50,9 @@ pub enum TracePath {
     Pushed,
     /// Another member relayed it along the tree.
     Relayed,
-    /// An exchange brought it.
+    /// Anti-entropy fetched it.
     Synced,
-    /// It arrived as part of a whole cell.
+    /// It arrived by state transfer.
     Joined,
     /// That member has it, and does not remember how it arrived.
     Forgotten,
@@ -66,7 +66,7 @@ pub enum TracePath {
     Offline,
     /// That member is down or stopped, and made or confirmed the write before.
     OfflineHolds,
-    /// A way that this build does not know.
+    /// A route of a later version.
     #[serde(other)]
     Unknown,
 }

@@ -1,4 +1,4 @@
-//! Writing to the replicated state.
+//! Requests and replies for writing to the replicated state.
 
 use crate::bytes::{self, Bytes};
 use crate::cell::{Count, Kind};
@@ -16,11 +16,11 @@ use std::str::FromStr;
 pub struct WriteRequest {
     /// The operations, applied in this order.
     pub ops: Vec<Operation>,
-    /// On how many members to wait until they hold the write durably. Without it, on none but this one.
+    /// The members that must store the write durably before the reply; only this one if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// How long to wait for them, also for offline members. Without it, the wait ends as soon as the online members can't meet it,
-    /// and after ten seconds at the latest.
+    /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon as the
+    /// online members can't meet it, and after ten seconds at the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -30,7 +30,7 @@ impl WriteRequest {
     /// every kind. (serde cannot deny unknown fields in an enum that flattens others.)
     ///
     /// # Errors
-    /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that says what is not understood.
+    /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
         let json: serde_json::Value = json::parse(body)?;
@@ -53,7 +53,7 @@ pub enum WriteOp {
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Deletes what the key holds.
+    /// Deletes the key or field.
     Del {
         /// The key.
         key: String,
@@ -65,7 +65,7 @@ pub enum WriteOp {
     Incr {
         /// The key.
         key: String,
-        /// By how much; negative takes away.
+        /// The increment; negative for a decrement.
         by: i64,
     },
     /// Adds elements to a set.
@@ -87,7 +87,7 @@ pub enum WriteOp {
         /// The key.
         key: String,
     },
-    /// Switches a flag off. One that is off is not there.
+    /// Switches a flag off, which deletes it.
     Disable {
         /// The key.
         key: String,
@@ -121,22 +121,22 @@ impl WriteOp {
     }
 }
 
-/// An operation, where beneath its key, on what condition, and for how long.
+/// An operation with its field path, expiry and condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
     /// The operation.
     #[serde(flatten)]
     pub op: WriteOp,
-    /// The field of the key that it is about: the names down to it. None is the key itself.
+    /// The path of the field to write; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// Of what sets, adds or enables: after so long it goes by itself.
+    /// For `set`, `add` and `enable`: the ttl of the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Of what sets, adds or enables: it goes with the daemon that is asked.
+    /// For `set`, `add` and `enable`: the value expires with the daemon that takes the write.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
-    /// What must hold of its key; without it nothing.
+    /// The precondition, if any.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
 }
@@ -148,7 +148,7 @@ impl Operation {
     /// Parses one operation, as in a request: one line of a batch.
     ///
     /// # Errors
-    /// What is not understood.
+    /// A message that names the invalid part.
     pub fn from_json(json: &[u8]) -> Result<Self, String> {
         let json: serde_json::Value = serde_json::from_slice(json).map_err(|error| json::explain(&error))?;
         Operation::has_known_fields(&json)?;
@@ -186,16 +186,16 @@ impl From<WriteOp> for Operation {
     }
 }
 
-/// What must hold of a key for an operation to be done, by what the answering daemon knows. As JSON `"absent"`,
-/// `{"value":"…"}` or `{"value_base64":"…"}`, or `{"version":"…"}`.
+/// The precondition of an operation, checked against the daemon's local state. As JSON it is `"absent"`, `{"value":"…"}`,
+/// `{"value_base64":"…"}` or `{"version":"…"}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "ConditionForm", into = "ConditionForm")]
 pub enum Condition {
-    /// Nothing is there.
+    /// The key or field doesn't exist.
     Absent,
-    /// It is a register with this value and no concurrent ones.
+    /// The key is a register with this value and no concurrent ones.
     Value(Bytes),
-    /// It is as a read with this version has shown it.
+    /// The key is unchanged since a read returned this version.
     Version(Digest),
 }
 
@@ -233,7 +233,7 @@ impl TryFrom<ConditionForm> for Condition {
     }
 }
 
-/// As on a command line: `absent`, `value=TEXT` or `version=VERSION`.
+/// Parses the command-line form: `absent`, `value=TEXT` or `version=VERSION`.
 impl FromStr for Condition {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
@@ -249,7 +249,7 @@ impl FromStr for Condition {
     }
 }
 
-/// How many members must hold a write. As JSON `"all"`, `"majority"`, `"online"` or a number.
+/// The members that must store a write. As JSON it is `"all"`, `"majority"`, `"online"` or a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Wait {
     /// More than half of all members, online or not.
@@ -258,7 +258,7 @@ pub enum Wait {
     All,
     /// The members that are online at the call, which may be the writer alone.
     Online,
-    /// So many, the writer among them.
+    /// This number of members, including the writer.
     Members(u32),
 }
 
@@ -314,8 +314,8 @@ impl<'de> Deserialize<'de> for Wait {
     }
 }
 
-/// A write, named: the dots that it made. Opaque to clients; a read anywhere can wait until it is visible. Where a token is
-/// asked for, several may stand with commas between them.
+/// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible. Queries accept
+/// several tokens, separated by commas.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(pub String);
@@ -326,28 +326,28 @@ impl fmt::Display for Token {
     }
 }
 
-/// `POST /v1/write`. The write is durable on the answering daemon, whether the wait was met (status 200) or not
-/// (202). It must not be repeated.
+/// The reply to `POST /v1/write`. The write is durable on the answering daemon, whether the wait was met (status 200) or
+/// not (202). It must not be repeated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteReply {
-    /// The write's name, for `?after=`.
+    /// The write's token, for `?after=`.
     pub token: Token,
-    /// How many members hold it durably, as far as this one knows.
+    /// The number of members known to store the write durably.
     pub holders: u64,
-    /// Of how many: all members, online or not.
+    /// The number of all members, online or not.
     pub of: u64,
     /// Whether the wait was met; true without one.
     pub met: bool,
     /// If the wait was not met, the members that have not confirmed the write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<crate::ReachMember>,
-    /// How long it took, the wait included.
+    /// The duration of the request, including the wait.
     pub after_ms: f64,
-    /// What became of each operation, in their order.
+    /// The outcome of each operation, in order.
     pub results: Vec<Outcome>,
 }
 
-/// The outcome of one operation: what its cell held directly after it. Later operations do not show in it.
+/// The outcome of one operation: the state of its cell directly after it, before later operations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Outcome {
@@ -364,31 +364,31 @@ pub enum Outcome {
         /// The key.
         key: String,
     },
-    /// A counter moved.
+    /// A counter was incremented.
     Incr {
         /// The key.
         key: String,
-        /// By how much.
+        /// The increment; negative for a decrement.
         by: i64,
-        /// The sum with it.
+        /// The new sum.
         count: Count,
     },
     /// Elements were added to a set.
     Add {
         /// The key.
         key: String,
-        /// How many were not in it before.
+        /// The number of elements that were new.
         added: u64,
-        /// How many it has with them.
+        /// The set's new size.
         size: u64,
     },
     /// Elements were removed from a set.
     Rm {
         /// The key.
         key: String,
-        /// How many were in it before.
+        /// The number of elements that were removed.
         removed: u64,
-        /// How many it has without them.
+        /// The set's new size.
         size: u64,
     },
     /// A flag is on.

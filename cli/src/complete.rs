@@ -19,12 +19,12 @@ use std::time::Duration;
 
 /// Set by the shell's script to the shell's name. Not clap's usual `COMPLETE`, which other programs use too.
 pub(crate) const REQUEST_ENV: &str = "CHINWAG_COMPLETE";
-/// How long TAB may take. A daemon on this machine needs a few milliseconds.
+/// The timeout of a completion. A local daemon needs a few milliseconds.
 const ANSWER_WITHIN: Duration = Duration::from_millis(100);
 /// Keys that are fetched and offered; a longer list is not read.
 const KEYS_OFFERED_MAX: u32 = 200;
 
-/// Answers the shell and ends the process, if it is the shell that asks.
+/// Prints the completions and exits, if a shell's script started this process.
 pub(crate) fn answer(command: fn() -> clap::Command) {
     CompleteEnv::with_factory(command).var(REQUEST_ENV).complete();
 }
@@ -56,7 +56,7 @@ pub(crate) fn overlays() -> ArgValueCompleter {
 type Word = (String, String);
 
 async fn keys_of(runtime: Runtime, line: Vec<String>, typed: String) -> Result<Vec<Word>, Failure> {
-    // A star or a question mark that was typed stands for itself; what it lets through is sorted out later.
+    // A typed `*` or `?` matches too many keys here; `offer` filters them by prefix.
     let query = KeysQuery {
         pattern: Some(format!("{typed}*")),
         limit: Some(KEYS_OFFERED_MAX),
@@ -117,7 +117,7 @@ fn typed_words() -> Vec<String> {
         .collect()
 }
 
-/// Asks within the bound, and keeps what continues `typed` and is a plain word.
+/// Fetches candidates, and keeps the plain words that begin with `typed`.
 fn offer(
     typed: &OsStr,
     ask: impl Future<Output = Result<Vec<Word>, Failure>> + Send + 'static,
@@ -129,8 +129,8 @@ fn offer(
     words.into_iter().map(|(word, help)| CompletionCandidate::new(word).help(Some(help.into()))).collect()
 }
 
-/// The answer, unless there is an error or it takes too long. On a thread of its own, because reading the runtime
-/// directory can block where no timer reaches.
+/// Runs a request with [`ANSWER_WITHIN`] as its timeout. It uses a thread, because reading the runtime directory can
+/// block.
 fn within<T: Send + 'static>(ask: impl Future<Output = Result<T, Failure>> + Send + 'static) -> Option<T> {
     let (tell, told) = mpsc::channel();
     std::thread::spawn(move || {

@@ -45,7 +45,7 @@ pub(crate) struct Global {
         hide_possible_values = true
     )]
     pub(crate) color: Color,
-    /// For the commands that are suggested.
+    /// The invocation, for the commands in hints.
     #[arg(skip)]
     pub(crate) called: Called,
 }
@@ -62,7 +62,7 @@ pub(crate) struct Context {
     pub(crate) global: Global,
     pub(crate) runtime: Runtime,
     pub(crate) out: Output,
-    /// When the process started, for the times that are shown.
+    /// The start of the process, for the durations that commands print.
     pub(crate) started: Instant,
 }
 

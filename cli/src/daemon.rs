@@ -1,4 +1,4 @@
-//! All that the CLI uses of the daemon's crate: to run or start a daemon, and to prepare or examine its data directory.
+//! The CLI's imports of the daemon's crate: to run a daemon, and to prepare or examine its data directory.
 
 use crate::exit::End;
 use chinwag_api::{Exit, Failure, Finding, InitReply, Kind, Overlay};
@@ -12,7 +12,7 @@ pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
-/// Makes an overlay in a data directory that no daemon uses. The name is the one that the daemon will take.
+/// Creates an overlay in a data directory that no daemon uses. The name is the one that the daemon will take.
 pub(crate) fn found(
     data: Option<&Path>,
     name: Option<Name>,
@@ -31,7 +31,7 @@ pub(crate) fn root(data: &Path) -> Result<(OverlayName, RootCode), Failure> {
     chinwag_daemon::data_dir::root_of(data)
 }
 
-/// Deletes it.
+/// Deletes the root key from a data directory.
 pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
     chinwag_daemon::data_dir::remove_root(data)
 }
@@ -43,7 +43,7 @@ pub(crate) fn examine(data: &Path) -> Vec<Finding> {
     findings
 }
 
-/// How long the log of a daemon in the background is.
+/// The length of a background daemon's log file.
 pub(crate) fn log_len(data: &Path) -> u64 {
     std::fs::metadata(chinwag_daemon::log_file(data)).map_or(0, |meta| meta.len())
 }

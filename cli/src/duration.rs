@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Span, SpanRelativeTo};
 use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// The longest life of a DHT record; the daemon refuses more.
+/// The longest ttl of a DHT record; the daemon refuses more.
 const RECORD_LIFE_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// `90s`, `1h30m`, `3d00h`, `2.9 s`; a number without a unit is seconds.
@@ -23,28 +23,28 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a duration such as 30s, 10m, 1h30m or 7d".into())
 }
 
-/// How long to wait: a day at most.
+/// Parses a timeout of at most a day.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     parse(text).and_then(|wait| if wait <= DAY { Ok(wait) } else { Err("expected at most 1d".into()) })
 }
 
-/// How long something exists: at least a millisecond.
+/// Parses a ttl of at least a millisecond.
 pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
     parse(text)
         .and_then(|ttl| if ttl.as_millis() > 0 { Ok(ttl) } else { Err("expected at least 1ms".into()) })
 }
 
-/// The life of a DHT record: from a second to a year.
+/// Parses the ttl of a DHT record: from a second to a year.
 pub(crate) fn record_life(text: &str) -> Result<Duration, String> {
     life(text, RECORD_LIFE_MAX)
 }
 
-/// The life of an invite: from a second to [`INVITE_LIFE_MAX_S`].
+/// Parses the ttl of an invite: from a second to [`INVITE_LIFE_MAX_S`].
 pub(crate) fn invite_life(text: &str) -> Result<Duration, String> {
     life(text, Duration::from_secs(INVITE_LIFE_MAX_S))
 }
 
-/// The membership of a guest: from a second to ten years.
+/// Parses the ttl of a guest's grant: from a second to ten years.
 pub(crate) fn guest_life(text: &str) -> Result<Duration, String> {
     life(text, DAY * 3_650)
 }
@@ -57,7 +57,7 @@ fn life(text: &str, max: Duration) -> Result<Duration, String> {
     }
 }
 
-/// A duration as the API has it.
+/// Converts a duration to the API's milliseconds.
 pub(crate) fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

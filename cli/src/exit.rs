@@ -2,7 +2,7 @@
 
 use chinwag_api::{Exit, Failure};
 
-/// Why a command ends early.
+/// The reason why a command ends early.
 #[derive(Debug)]
 pub(crate) enum End {
     /// The command failed.

@@ -26,10 +26,10 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
     Ok(bytes.into())
 }
 
-/// A command that waits for typed input says so.
+/// Prints a prompt if standard input is a terminal.
 pub(crate) fn prompt(out: &mut Output) {
     if io::stdin().is_terminal() {
-        // The input matters, not the hint.
+        // A failure to print the prompt doesn't matter.
         let _ = out.say("reading from the terminal; Ctrl-D ends the input");
     }
 }

@@ -1,4 +1,4 @@
-//! Commands that this program suggests, spelled so that they work where it was called.
+//! Rewrites suggested commands so that they work as this program was invoked.
 //!
 //! Errors of the daemon and of the CLI say `chinwag get greeting`. If the daemon was chosen by a flag, the suggestion needs
 //! that flag too, and a program that is not in `PATH`, as after `cargo run`, is called by its path.
@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 const PROGRAM: &str = "chinwag";
 /// Where `sudo` looks for programs, whatever the user's `PATH` is.
 const SUDO_PATH: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-/// What stands before a command within a suggestion.
+/// Text that can precede a command within a hint.
 const BEFORE_A_COMMAND: [&str; 5] = ["&& ", ": ", "    ", "| ", "sudo "];
 
-/// How this program was called.
+/// The program's path, and the flags that selected its daemon.
 #[derive(Debug, Clone)]
 pub(crate) struct Called {
     program: String,
-    /// What `sudo` finds it by.
+    /// The program's name or path under `sudo`.
     program_for_root: String,
     name: String,
     /// `-o` and `--socket`.
@@ -28,7 +28,7 @@ pub(crate) struct Called {
 }
 
 impl Default for Called {
-    /// By its name and without flags.
+    /// An invocation as plain `chinwag`, without flags.
     fn default() -> Self {
         let (program, none) = (PROGRAM.to_owned(), String::new());
         Called {
@@ -42,7 +42,7 @@ impl Default for Called {
 }
 
 impl Called {
-    /// From the arguments of this process.
+    /// Reads the invocation of this process.
     pub(crate) fn new(matches: &ArgMatches) -> Self {
         let flag = |id: &str, flag: &str| typed(matches, id).map(|value| format!(" {flag} {value}"));
         let flag = |id: &str, name: &str| flag(id, name).unwrap_or_default();
@@ -77,7 +77,7 @@ impl Called {
         program.parent().map(Path::to_owned)
     }
 
-    /// A suggestion with the program and the flags that its commands need here.
+    /// Inserts the program's path and the daemon's flags into each command of a hint.
     pub(crate) fn spell(&self, text: &str) -> String {
         // A command for another machine chooses its daemon there.
         if text.contains(" on ") || text.contains(" there") {
@@ -133,7 +133,7 @@ fn is_there(dir: &Path, program: &Path) -> bool {
     found.is_ok_and(|found| program.canonicalize().is_ok_and(|program| program == found))
 }
 
-/// As one word for a shell.
+/// Quotes a word for a shell, if necessary.
 pub(crate) fn quoted(word: &OsStr) -> String {
     let word = word.to_string_lossy();
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:@%+,=~".contains(c);

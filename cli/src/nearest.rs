@@ -1,6 +1,6 @@
 //! Suggestions for mistyped names.
 
-/// The number of characters that can differ; beyond it a suggestion is a guess.
+/// The largest edit distance of a suggestion.
 const DISTANCE_MAX: usize = 2;
 
 /// The candidate nearest to `typed`, if one is near: at most two typing errors away, or with the same beginning.

@@ -5,7 +5,7 @@ use chinwag_os::process::is_running;
 use chinwag_os::signal::{Incoming, Signals};
 use std::time::{Duration, Instant};
 
-/// How long a daemon that was asked to end may take; it gives up its goodbye after two seconds.
+/// The timeout for a daemon's exit. Its own shutdown gives up after two seconds.
 const END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until a daemon that was asked to end has ended.

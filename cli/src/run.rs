@@ -97,13 +97,13 @@ async fn while_read(
     }
 }
 
-/// Tells how a command ended, and makes its exit code.
+/// Prints a command's error, if any, and returns its exit code.
 pub(crate) fn finish(result: Result<Exit, End>, out: &mut Output) -> ExitCode {
     let exit = match result {
         Ok(exit) | Err(End::Told(exit)) => exit,
         Err(End::ReaderGone) => Exit::Yes,
         Err(End::Failure(failure)) => {
-            // If standard error is closed too, the exit code is all that is left to say.
+            // If standard error is closed too, the exit code still reports the error.
             let _ = out.failure(&failure);
             failure.exit()
         }

@@ -1,4 +1,4 @@
-//! Which of the running daemons a command asks.
+//! Selects one of the running daemons.
 //!
 //! `--socket`, `-n` and `-o` choose. Without them the only daemon is asked, and of several the one in the default data
 //! directory, which is the one that `chinwag up` starts: a second overlay or a lab beside it changes nothing for it.
@@ -11,7 +11,7 @@ use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::{Name, OverlayName};
 use std::path::{Path, PathBuf};
 
-/// Files that an error lists; more would hide what to do.
+/// Stale files that an error lists; more would bury the hint.
 const PASSED_SHOWN_MAX: usize = 5;
 /// Daemons that an error names; a lab has up to 64.
 const NAMED_MAX: usize = 8;
@@ -68,8 +68,8 @@ pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, 
     Ok(found.map(|entry| Client::new(entry.socket)))
 }
 
-/// The daemon that gets an overlay by `init` or `join`, or `None` to make a new one: like [`find`], but of several daemons
-/// without a default only those without an overlay count. A lab that runs is none of their business.
+/// The daemon that gets an overlay by `init` or `join`, or `None` to make a new one: like [`find`], but of several
+/// daemons without a default only those without an overlay count. So a running lab is ignored.
 ///
 /// # Errors
 /// Several daemons without an overlay run, or the runtime directory cannot be read.
@@ -108,7 +108,7 @@ fn fits(entry: &Entry, selector: &Selector) -> bool {
         && selector.overlay.as_ref().is_none_or(|overlay| entry.overlay_name.as_ref() == Some(overlay))
 }
 
-/// The only one, or the one in the default data directory.
+/// The only matching daemon, or the one in the default data directory.
 fn one_of(mut fit: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
     if fit.len() > 1 {
         let default = daemon::default_dir().ok().and_then(|data| data.canonicalize().ok());

@@ -1,4 +1,4 @@
-//! What the examples share: members inside this program, and their sockets.
+//! Helpers of the examples: members inside this program, and clients for their sockets.
 
 use chinwag_api::Client;
 use chinwag_daemon::config::JoinBy;
@@ -6,8 +6,8 @@ use chinwag_daemon::{Config, Daemon, Failure, Handle};
 use std::path::Path;
 use std::time::Duration;
 
-/// Starts the member `name` with its home in `dir`. A home that belongs to no overlay yet founds one, or joins the
-/// overlay of `friend`.
+/// Starts the member `name` with its data directory in `dir`. A new member joins the overlay of `inviter`, or creates
+/// one.
 pub(crate) async fn start(dir: &Path, name: &str, friend: Option<&Handle>) -> Result<Handle, Failure> {
     let home = dir.join(name);
     let is_new = !home.join("overlay.toml").exists();
@@ -28,7 +28,7 @@ pub(crate) async fn start(dir: &Path, name: &str, friend: Option<&Handle>) -> Re
     Daemon::start(Config { listen: vec![here], join, runtime_dir, ..Config::new(home, name) }).await
 }
 
-/// A client of the member `name` whose home is in `dir`, over its Unix socket.
+/// A client of the member `name` whose data directory is in `dir`, over its Unix socket.
 #[allow(dead_code, reason = "not every example asks by the socket")]
 pub(crate) fn client(dir: &Path, name: &str) -> Client {
     Client::new(dir.join("run").join(format!("{name}.sock")))

@@ -1,4 +1,4 @@
-//! Asking for records.
+//! Client methods for the DHT.
 
 use super::Client;
 use super::request::JSON;
@@ -16,36 +16,35 @@ use hyper::body::Bytes;
 const BLOB: &str = "application/octet-stream";
 
 impl Client {
-    /// Changes a cell.
+    /// Writes a DHT cell.
     ///
     /// # Errors
-    /// `timeout` if too few owners held it in time (some may hold it all the same); a refusal; or why the daemon could
-    /// not be asked.
+    /// `timeout` if too few owners held it in time (some may have stored it); a refusal; or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
         self.post(paths::DHT_WRITE, request, self.patience(request.timeout_ms)).await
     }
 
-    /// What a cell holds.
+    /// Reads a DHT cell from a quorum of its owners.
     ///
     /// # Errors
-    /// `no_such_key`, `timeout` if too few owners answered, or why the daemon could not be asked.
+    /// `no_such_key`, `timeout` if too few owners answered, or a transport error.
     pub async fn dht_cell(&self, key: &str, query: &DhtCellQuery) -> Result<DhtCell, Failure> {
         let path = format!("{}/{}{}", paths::DHT_CELLS, paths::escape(key), paths::query(query));
         self.get(&path, self.patience(query.timeout_ms)).await
     }
 
-    /// Who holds a cell.
+    /// Looks up the members that store a cell.
     ///
     /// # Errors
-    /// Why the daemon could not be asked. A record without holders is no error.
+    /// A transport error. A record without holders is no error.
     pub async fn dht_find_cell(&self, key: &str, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
         self.find(&format!("{}/{}", paths::DHT_FIND_CELL, paths::escape(key)), timeout_ms).await
     }
 
-    /// Who holds a blob.
+    /// Looks up the members that store a blob.
     ///
     /// # Errors
-    /// Why the daemon could not be asked. A record without holders is no error.
+    /// A transport error. A record without holders is no error.
     pub async fn dht_find_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
         self.find(&format!("{}/{hash}", paths::DHT_FIND_BLOB), timeout_ms).await
     }
@@ -55,11 +54,11 @@ impl Client {
         self.get(&format!("{path}{query}"), self.patience(timeout_ms)).await
     }
 
-    /// Keeps a blob.
+    /// Stores a blob on a quorum of its owners.
     ///
     /// # Errors
-    /// `too_large`; `refused` if the owners do not take it; `timeout` if too few of them held it in time; another refusal;
-    /// or why the daemon could not be asked.
+    /// `too_large`; `refused` if the owners do not take it; `timeout` if too few of them held it in time; another
+    /// refusal; or a transport error.
     pub async fn dht_put_blob(
         &self,
         bytes: impl Into<Bytes>,
@@ -69,10 +68,10 @@ impl Client {
         self.post_body(&path, bytes.into(), BLOB, self.patience(query.timeout_ms)).await
     }
 
-    /// A blob's bytes. They have the hash that was asked for: it is checked here too, whatever the daemon says.
+    /// Fetches a blob, and verifies its hash.
     ///
     /// # Errors
-    /// `no_such_key`, `incompatible` for other bytes, or why the daemon could not be asked.
+    /// `no_such_key`, `incompatible` for other bytes, or a transport error.
     pub async fn dht_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>, Failure> {
         let query = paths::query(&DhtTimeQuery { timeout_ms });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
@@ -86,10 +85,10 @@ impl Client {
         Ok(bytes.into())
     }
 
-    /// One page of what the daemon itself holds.
+    /// Lists one page of the daemon's own records.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn dht_records(&self, query: &DhtRecordsQuery) -> Result<DhtRecords, Failure> {
         let path = paths::DHT_RECORDS.to_owned() + &paths::query(query);
         self.get(&path, self.timeout).await

@@ -1,7 +1,7 @@
 //! The client of the API: HTTP/1.1 over a daemon's Unix socket, one connection a request.
 //!
-//! Every error is a [`Failure`]: the daemon's own words where it answered, else what was tried and why it failed.
-//! Whatever a daemon sends is bounded before it is parsed.
+//! Every error is a [`Failure`]: either the daemon's error reply, or a *transport error* (`unreachable`, `gone`,
+//! `timeout`, `incompatible`). The size of each reply is bounded before it is parsed.
 
 mod dht;
 pub mod file;
@@ -29,11 +29,11 @@ use crate::write::{WriteReply, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Bytes of one reply, unless it has cells. A bound against a program that is not a daemon.
+/// The size limit of a reply without cells. It guards against a server that is not a daemon.
 const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How long an answer may take that waits for nothing: a daemon that is only slow answers well within it.
+/// The default timeout for requests on which the daemon doesn't wait.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How much longer than the daemon was asked to wait we wait for the daemon.
+/// The margin that the client adds to a timeout that it passes to the daemon.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// A client of one daemon. It holds no connection and costs nothing to make.
@@ -49,30 +49,30 @@ impl Client {
         Client { socket: socket.into(), timeout: ANSWER_TIMEOUT }
     }
 
-    /// With another time limit for answers that wait for nothing.
+    /// Replaces the default timeout, [`ANSWER_TIMEOUT`].
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// The socket.
+    /// The path of the daemon's socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// What the daemon is.
+    /// Returns the daemon's release and protocol versions.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn version(&self) -> Result<Version, Failure> {
         self.get(paths::VERSION, self.timeout).await
     }
 
-    /// How the daemon is.
+    /// Returns the daemon's status.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn status(&self) -> Result<Status, Failure> {
         self.get(paths::STATUS, self.timeout).await
     }
@@ -80,40 +80,40 @@ impl Client {
     /// Waits until the members hold the same state. A time-out is no error: the reply says which members don't.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn convergence(&self, query: ConvergenceQuery) -> Result<Convergence, Failure> {
         let path = paths::CONVERGENCE.to_owned() + &paths::query(&query);
         self.get(&path, self.patience(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)))).await
     }
 
-    /// What it finds when it examines itself.
+    /// Runs the daemon's diagnostic checks.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn doctor(&self) -> Result<Doctor, Failure> {
         self.get(paths::DOCTOR, self.timeout).await
     }
 
-    /// Who is alive.
+    /// Lists the members and their states.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn members(&self) -> Result<Members, Failure> {
         self.get(paths::MEMBERS, self.timeout).await
     }
 
-    /// Why a member, by its name or id, is held for what it is.
+    /// Returns the evidence for the state of a member, given by name or id.
     ///
     /// # Errors
-    /// `no_such_member`, or why the daemon could not be asked.
+    /// `no_such_member`, or a transport error.
     pub async fn explain(&self, member: &str) -> Result<Explained, Failure> {
         self.get(&format!("{}/{}", paths::EXPLAIN, paths::escape(member)), self.timeout).await
     }
 
-    /// Calls all members, and returns which answer and which cannot reach each other.
+    /// Tests the connectivity between all members.
     ///
     /// # Errors
-    /// `busy`, or why the daemon could not be asked.
+    /// `busy`, or a transport error.
     pub async fn reach(&self) -> Result<Reach, Failure> {
         self.get(paths::REACH, self.timeout).await
     }
@@ -122,7 +122,7 @@ impl Client {
     /// rows; the reply then has only what came since, unless the rows have changed.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn history(&self, after: Option<(u64, u64)>) -> Result<History, Failure> {
         let (after, rows) = after.unzip();
         let query = paths::query(&HistoryQuery { after, rows });
@@ -132,21 +132,21 @@ impl Client {
     /// The latest changes, newest first, and which members have them.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn writes(&self, limit: u32) -> Result<Writes, Failure> {
         let query = paths::query(&WritesQuery { limit: Some(limit) });
         self.get(&(paths::WRITES.to_owned() + &query), self.timeout).await
     }
 
-    /// What a key holds.
+    /// Reads a key.
     ///
     /// # Errors
-    /// `no_such_key`, `timeout` where `after` was waited for in vain, or why the daemon could not be asked.
+    /// `no_such_key`, `timeout` if `after` does not become visible in time, or a transport error.
     pub async fn cell(&self, key: &str, query: &CellQuery) -> Result<Cell, Failure> {
         self.field(key, &[], query).await
     }
 
-    /// What a field of a key holds: the names down to it. None is the key itself.
+    /// Reads the field at this path; an empty path reads the key itself.
     ///
     /// # Errors
     /// Those of [`Client::cell`].
@@ -155,45 +155,45 @@ impl Client {
         self.get_cells(&path, self.patience(query.timeout_ms)).await
     }
 
-    /// One page of cells.
+    /// Reads one page of cells.
     ///
     /// # Errors
-    /// `timeout` where `after_write` was waited for in vain, or why it could not be asked.
+    /// `timeout` if `after_write` does not become visible in time, or a transport error.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
         let path = paths::CELLS.to_owned() + &paths::query(query);
         self.get_cells(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
-    /// One page of keys.
+    /// Lists one page of keys.
     ///
     /// # Errors
-    /// `timeout` where `after_write` was waited for in vain, or why it could not be asked.
+    /// `timeout` if `after_write` does not become visible in time, or a transport error.
     pub async fn keys(&self, query: &KeysQuery) -> Result<Keys, Failure> {
         let path = paths::KEYS.to_owned() + &paths::query(query);
         self.get(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
-    /// Writes. A wait that was not met is no error: the write is durable, and the reply says so.
+    /// Applies a write. An unmet wait is not an error: the write is durable, and the reply has `met: false`.
     ///
     /// # Errors
-    /// The daemon's, and then nothing is written; or why it could not be asked, and then it may be.
+    /// After an error reply, nothing is written. After a transport error, the write may have been applied.
     pub async fn write(&self, request: &WriteRequest) -> Result<WriteReply, Failure> {
         let wait_ms = request.timeout_ms.or(request.wait.map(|_| chinwag_base::limits::WAIT_DEFAULT_MS));
         self.post(paths::WRITE, request, self.patience(wait_ms)).await
     }
 
-    /// Makes an overlay.
+    /// Creates an overlay.
     ///
     /// # Errors
-    /// `has_overlay`, or why the daemon could not be asked.
+    /// `has_overlay`, or a transport error.
     pub async fn init(&self, request: &InitRequest) -> Result<InitReply, Failure> {
         self.post(paths::INIT, request, self.timeout).await
     }
 
-    /// Makes an invite.
+    /// Creates an invite.
     ///
     /// # Errors
-    /// `no_overlay`, `not_admin`, or why the daemon could not be asked.
+    /// `no_overlay`, `not_admin`, or a transport error.
     pub async fn invite(&self, request: &InviteRequest) -> Result<InviteReply, Failure> {
         self.post(paths::INVITE, request, self.timeout).await
     }
@@ -201,26 +201,26 @@ impl Client {
     /// Joins an overlay.
     ///
     /// # Errors
-    /// `has_overlay`, `has_keys`, an `invite_*`, or why the daemon could not be asked.
+    /// `has_overlay`, `has_keys`, an `invite_*`, or a transport error.
     pub async fn join(&self, request: &JoinRequest) -> Result<JoinReply, Failure> {
         self.post(paths::JOIN, request, self.patience(request.timeout_ms)).await
     }
 
-    /// Makes the daemon hand its data over, leave its overlay for good and end. It answers before it is gone. Dropping the future
+    /// Makes the daemon hand over its data, leave the overlay and exit. It replies before it exits. Dropping the future
     /// cancels the hand-over.
     ///
     /// # Errors
-    /// `refused` or `timeout` if the hand-over fails; the daemon goes on as a member then.
+    /// `refused` or `timeout` if the hand-over fails; the daemon then stays a member.
     pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
         // The daemon ends a hand-over that makes no progress.
         const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
         self.post(paths::LEAVE, &request, HAND_OVER_TIMEOUT).await
     }
 
-    /// What a leave has still to hand over.
+    /// Returns the data that a leave has still to hand over.
     ///
     /// # Errors
-    /// Why the daemon could not be asked.
+    /// A transport error.
     pub async fn hand_over(&self) -> Result<crate::HandOver, Failure> {
         self.get(paths::LEAVE, self.timeout).await
     }
@@ -228,24 +228,23 @@ impl Client {
     /// As [`Client::members`], with the former members.
     ///
     /// # Errors
-    /// Why the daemon could not be asked.
+    /// A transport error.
     pub async fn all_members(&self) -> Result<Members, Failure> {
         self.get(&format!("{}?all=true", paths::MEMBERS), self.timeout).await
     }
 
-    /// Makes the daemon end, or start again, without leaving its overlay. It answers before it is gone.
+    /// Stops or restarts the daemon, which stays a member. It replies before it exits.
     ///
     /// # Errors
-    /// `refused` if a service manager runs it, or why it could not be asked.
+    /// `refused` if a service manager runs the daemon, or a transport error.
     pub async fn stop(&self, request: StopRequest) -> Result<StopReply, Failure> {
         self.post(paths::STOP, &request, self.timeout).await
     }
 
-    /// The JSON that the daemon sends for a `GET` of this path with its query, of at most `bytes_max` bytes. For programs
-    /// that pass it on.
+    /// Returns the unparsed JSON reply to a `GET` of this path and query, of at most `bytes_max` bytes. For proxies.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn forward(&self, path: &str, bytes_max: usize) -> Result<Vec<u8>, Failure> {
         Ok(self.get_body(path, request::JSON, bytes_max, self.timeout).await?.into())
     }

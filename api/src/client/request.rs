@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The name of this client in its requests.
 const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
-/// The content type of all but blobs.
+/// The content type of every body except blobs.
 pub(super) const JSON: &str = "application/json";
 
 impl Client {
@@ -28,7 +28,7 @@ impl Client {
         parse(&self.get_body(path, JSON, REPLY_BYTES_MAX, patience).await?)
     }
 
-    /// The same for a reply with cells, one of which can be as large as the state.
+    /// Like `get`, for a reply with cells: one cell can be as large as the whole state.
     pub(super) async fn get_cells<T>(&self, path: &str, patience: Duration) -> Result<T, Failure>
     where
         T: Schema + DeserializeOwned,
@@ -66,7 +66,7 @@ impl Client {
         parse(&within(patience, reply).await?)
     }
 
-    /// Asks for a body that is no JSON, of at most `bytes_max` bytes.
+    /// Gets an unparsed body of at most `bytes_max` bytes.
     pub(super) async fn get_body(
         &self,
         path: &str,
@@ -96,7 +96,7 @@ impl Client {
         let stream = LocalStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|e| gone(&e))?;
-        // It ends by itself when the reply has been read or dropped; how it ended shows in the reply.
+        // The task ends when the reply is read or dropped. Its errors surface in the reply.
         tokio::spawn(connection);
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);
@@ -127,7 +127,7 @@ async fn within<T>(patience: Duration, work: impl Future<Output = Result<T, Fail
     })
 }
 
-/// The daemon's refusal, or what can be told of a reply that is none.
+/// Parses an error reply; `incompatible` if the body isn't one.
 async fn refusal(response: Response<Incoming>) -> Failure {
     let status = response.status();
     match whole(response.into_body(), REPLY_BYTES_MAX).await {
@@ -149,7 +149,7 @@ async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
     }
 }
 
-/// A body that must be of `T`'s schema.
+/// Parses a body of `T`'s schema.
 pub(super) fn parse<T: Schema + DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     from_json(body).map_err(|why| {
         Failure::new(Kind::Incompatible, "the reply has another type than expected")

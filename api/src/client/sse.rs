@@ -2,8 +2,8 @@
 //! which a daemon ends each line with a line feed.
 //!
 //! An event is lines of `field: text` up to an empty line; several `data` lines are joined by line feeds; a line that
-//! starts with a colon is a comment, which keeps a stream alive. `id` and `retry` are passed over: a stream that breaks
-//! is an error here, and there is no reconnect behind the caller's back.
+//! starts with a colon is a comment, which keeps a stream alive. `id` and `retry` are ignored: a broken stream is an
+//! error, and the caller decides whether to reconnect.
 
 /// Bytes of one event, its comments included; the largest is a change with a few concurrent values of 64 KiB.
 pub const EVENT_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -11,9 +11,9 @@ pub const EVENT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// One event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Its name; empty if it has none.
+    /// The event's name; empty if it has none.
     pub name: String,
-    /// Its data.
+    /// The event's data lines, joined.
     pub data: String,
 }
 
@@ -22,7 +22,7 @@ pub struct Event {
 #[error("an event has more than {EVENT_BYTES_MAX} bytes")]
 pub struct TooLarge;
 
-/// Turns bytes, cut anywhere, into events.
+/// An incremental parser. Input may be split at any byte.
 #[derive(Debug, Default)]
 pub struct Parser {
     line: Vec<u8>,
@@ -41,7 +41,7 @@ impl Parser {
     /// Takes bytes and returns the events that they complete.
     ///
     /// # Errors
-    /// [`TooLarge`], after which the stream is of no use.
+    /// [`TooLarge`], after which the parser must not be used.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Event>, TooLarge> {
         let mut events = Vec::new();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {

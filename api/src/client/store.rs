@@ -1,4 +1,4 @@
-//! What an operator asks of the replicated state.
+//! Client methods for maintenance, access rights and diagnosis.
 
 use super::Client;
 use crate::{
@@ -8,27 +8,27 @@ use crate::{
 use chinwag_base::NodeId;
 use std::time::Duration;
 
-/// How long a whole store may take to be read or moved. A gigabyte on a slow disk takes minutes.
+/// The timeout for reading or rewriting a whole store. A gigabyte on a slow disk takes minutes.
 const STORE_WITHIN: Duration = Duration::from_secs(600);
 
-/// The same for all blobs, of which a daemon may have 64 GiB.
+/// The timeout for reading all blobs, of which a daemon may have 64 GiB.
 const BLOBS_WITHIN: Duration = Duration::from_secs(3_600);
 
 impl Client {
-    /// Reads the store again, and compares it with what the daemon holds.
+    /// Verifies the store on disk, and compares it with the daemon's state.
     ///
     /// # Errors
-    /// `storage` if the disk does not give it, or why the daemon could not be asked.
+    /// `storage` if the store can't be read, or a transport error.
     pub async fn check(&self, query: &CheckQuery) -> Result<Check, Failure> {
         let path = paths::CHECK.to_owned() + &paths::query(query);
         let within = if query.blobs { BLOBS_WITHIN } else { STORE_WITHIN };
         self.get(&path, self.timeout.max(within)).await
     }
 
-    /// Writes the state down and gives back the room that its file does not need.
+    /// Checkpoints the state and compacts the store's file.
     ///
     /// # Errors
-    /// `storage` if the disk has no room for that, or why the daemon could not be asked.
+    /// `storage` if the disk is full, or a transport error.
     pub async fn compact(&self) -> Result<Compacted, Failure> {
         self.post(paths::COMPACT, &serde_json::Map::new(), self.timeout.max(STORE_WITHIN)).await
     }
@@ -36,7 +36,7 @@ impl Client {
     /// Writes all keys to a snapshot in the daemon's data directory, unless the newest one has the same content.
     ///
     /// # Errors
-    /// `storage` if the disk has no room for that, or why the daemon could not be asked.
+    /// `storage` if the disk is full, or a transport error.
     pub async fn snapshot(&self) -> Result<SnapshotTaken, Failure> {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_WITHIN)).await
     }
@@ -44,15 +44,15 @@ impl Client {
     /// Cuts a daemon of a lab off from these members, and from no others.
     ///
     /// # Errors
-    /// `refused` if no lab has started it, or why the daemon could not be asked.
+    /// `refused` if no lab has started it, or a transport error.
     pub async fn lab_cut(&self, ids: Vec<NodeId>) -> Result<LabCut, Failure> {
         self.post(paths::LAB_CUT, &LabCut { ids }, self.timeout).await
     }
 
-    /// The rights of all members.
+    /// Lists the grants of all members, and the evictions.
     ///
     /// # Errors
-    /// `no_overlay`, or why the daemon could not be asked.
+    /// `no_overlay`, or a transport error.
     pub async fn grants(&self) -> Result<Grants, Failure> {
         self.get(paths::GRANTS, self.timeout).await
     }
@@ -60,31 +60,31 @@ impl Client {
     /// Gives a member another grant.
     ///
     /// # Errors
-    /// `not_admin`, `no_such_member`, or why the daemon could not be asked.
+    /// `not_admin`, `no_such_member`, or a transport error.
     pub async fn grant(&self, request: &GrantRequest) -> Result<GrantRow, Failure> {
         self.post(paths::GRANTS, request, self.timeout).await
     }
 
-    /// Puts a member out for good.
+    /// Evicts a member permanently.
     ///
     /// # Errors
-    /// `not_admin` also if the member ranks above this node, `no_such_member`, or why the daemon could not be asked.
+    /// `not_admin` also if the member ranks above this node, `no_such_member`, or a transport error.
     pub async fn evict(&self, request: &EvictRequest) -> Result<Evicted, Failure> {
         self.post(paths::EVICT, request, self.timeout).await
     }
 
-    /// What a member, by its name or id, and the daemon lack of each other.
+    /// Compares the daemon's clock with that of a member, given by name or id.
     ///
     /// # Errors
-    /// `no_such_member`, `refused` if it is not connected, or why the daemon could not be asked.
+    /// `no_such_member`, `refused` if it is not connected, or a transport error.
     pub async fn diff(&self, member: &str) -> Result<Diff, Failure> {
         self.get(&format!("{}/{}", paths::DIFF, paths::escape(member)), self.timeout).await
     }
 
-    /// How and when the last write to a key, or to a field of it, came to each member.
+    /// Traces the last write to a key or field to each member.
     ///
     /// # Errors
-    /// `no_such_key` if no write to it is remembered, `busy`, or why the daemon could not be asked.
+    /// `no_such_key` if no write to it is remembered, `busy`, or a transport error.
     pub async fn trace(&self, key: &str, field: &[String]) -> Result<Trace, Failure> {
         self.get(&paths::trace(key, field), self.timeout).await
     }

@@ -1,4 +1,4 @@
-//! A daemon's changes and events as they happen.
+//! Streams of a daemon's changes and events.
 
 use super::request::{gone, parse};
 use super::{Client, sse};
@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 
-/// What may arrive on a stream.
+/// An item that can be decoded from a server-sent event.
 pub trait Told: Sized {
     /// Reads the server-sent event of this name; `None` for a name that this build does not know.
     ///
@@ -32,14 +32,14 @@ impl Told for Watched {
     }
 }
 
-/// What `GET /v1/events` sends.
+/// An item of the stream `GET /v1/events`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Heard {
-    /// From here on nothing is missed.
+    /// The subscription is in place, and every later event follows.
     Ready(Ready),
-    /// Something happened.
+    /// An event of the log.
     Event(NodeEvent),
-    /// Events were left out.
+    /// Events were dropped, because the client fell behind.
     Reset(Reset),
 }
 
@@ -72,15 +72,15 @@ impl Client {
     /// Watches the keys that match `pattern`, or all.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn watch(&self, pattern: Option<&str>) -> Result<Watch, Failure> {
         self.watch_after(pattern, None).await
     }
 
-    /// The same, from a position on: first what came after it, or a reset.
+    /// Like [`Client::watch`], resuming after a position. The stream begins with the missed changes, or with a reset.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn watch_after(
         &self,
         pattern: Option<&str>,
@@ -91,18 +91,18 @@ impl Client {
         Ok(Stream::of(self.open(&path).await?))
     }
 
-    /// Listens to the node's events.
+    /// Subscribes to the daemon's events.
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn events(&self) -> Result<Events, Failure> {
         self.events_of(EventsQuery::default()).await
     }
 
-    /// The same from a level up, and with past events, which come before [`Heard::Ready`].
+    /// Like [`Client::events`], with a lowest level and past events. Past events precede [`Heard::Ready`].
     ///
     /// # Errors
-    /// The daemon's, or why it could not be asked.
+    /// An error reply, or a transport error.
     pub async fn events_of(&self, query: EventsQuery) -> Result<Events, Failure> {
         Ok(Stream::of(self.open(&(paths::EVENTS.to_owned() + &paths::query(&query))).await?))
     }
@@ -113,10 +113,10 @@ impl<T: Told> Stream<T> {
         Stream { body, parser: sse::Parser::new(), waiting: VecDeque::new(), told: PhantomData }
     }
 
-    /// The next that is told. Cancelling it loses nothing.
+    /// Returns the next item. It is cancel-safe.
     ///
     /// # Errors
-    /// `gone` when the stream ends, because a daemon that lives does not end it.
+    /// `gone` when the stream ends, because a running daemon never ends it.
     pub async fn next(&mut self) -> Result<T, Failure> {
         loop {
             while let Some(event) = self.waiting.pop_front() {

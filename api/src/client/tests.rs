@@ -1,4 +1,4 @@
-//! The client against a daemon that says what the test wants.
+//! The client against a fake daemon.
 
 use super::stream::Heard;
 use super::*;
@@ -100,7 +100,7 @@ async fn every_way_not_to_answer_is_told_apart() {
         let _fake = Fake::listen(&socket, move |_| said.clone());
         assert_eq!(kind(client.status().await), expected, "{says:?}");
     }
-    // The last fake is gone, its socket is not.
+    // The last fake has ended, and its socket file remains.
     tokio::task::yield_now().await;
     assert_eq!(kind(client.status().await), Kind::Unreachable, "a socket that nobody listens on");
 }

@@ -27,7 +27,7 @@ const SUBCOMMANDS: [(&[&str], &str); 19] = [
     (&["test", "ping"], "chinwag reach, or chinwag doctor"),
 ];
 
-/// The same error, with a hint where one is known.
+/// Adds a hint to a usage error, if one is known.
 pub(crate) fn explained(mut error: clap::Error) -> clap::Error {
     if let Some(hint) = hint(&error) {
         // A name that only looks similar would distract.

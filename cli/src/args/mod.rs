@@ -77,7 +77,7 @@ pub(crate) enum Command {
     Version(commands::version::VersionArgs),
 }
 
-/// The groups of the help. A test holds them against [`Command`].
+/// The groups of the help. A test compares them with [`Command`].
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
     ("Members", &["evict", "grant", "grants", "root"]),

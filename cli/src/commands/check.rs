@@ -5,17 +5,18 @@ use crate::{daemon, select};
 use chinwag_api::{Check, CheckQuery, Exit, Failure, Kind};
 use std::path::PathBuf;
 
-/// Read the store again from disk, and compare it with what the daemon holds
+/// Verify the store on disk
 ///
 /// Every row's checksum is verified; the state is recovered as a start would recover it; and its cells, clock, log and
-/// digests are compared with each other, and with those of the running daemon at the same commit. The index of the DHT's records
-/// is verified too. Nothing is changed, and the daemon goes on meanwhile. Takes as long as a start, and as much memory. Exits 1 if somebody has to do something.
+/// digests are compared with each other, and with those of the running daemon at the same commit. The index of the DHT's
+/// records is verified too. Nothing is changed, and the daemon keeps running. Takes as long as a start, and as much
+/// memory. Exits 1 if a problem needs attention.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckArgs {
     /// Check this data directory, whether a daemon runs on it or not [default: the chosen daemon's]
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
-    /// Read every blob of the DHT as well, and compare it with its hash: as long as the disk takes to give them
+    /// Read every blob of the DHT as well, and compare it with its hash; this takes as long as reading them all
     #[arg(long)]
     blobs: bool,
 }

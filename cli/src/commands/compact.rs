@@ -3,9 +3,9 @@ use crate::exit::End;
 use crate::render::text::{count, list};
 use chinwag_api::{Compacted, Exit, human};
 
-/// Write the state down now, and give back the room that the store's file does not need
+/// Compact the store and free disk space
 ///
-/// A file grows by doubling and does not shrink by itself. The log of writes is cut to what members still lack; writes
+/// A file grows by doubling and does not shrink by itself. The log keeps only the writes that members still lack; writes
 /// wait while the file is rewritten.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompactArgs {}

@@ -18,12 +18,12 @@ const PROGRAM: &str = "chinwag";
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CompletionsArgs {
-    /// Whose
+    /// The shell
     #[arg(value_parser = SHELLS)]
     shell: String,
 }
 
-/// The shells that can be taught.
+/// The supported shells.
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 impl CompletionsArgs {
@@ -35,7 +35,7 @@ impl CompletionsArgs {
     }
 }
 
-/// What the script runs: the program that is found in `PATH`, unless this one was called by its path.
+/// The program that the script runs: the one in `PATH`, unless this one was invoked by its path.
 fn program(called: &str) -> String {
     if !called.contains('/') {
         return PROGRAM.into();

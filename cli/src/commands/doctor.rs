@@ -9,7 +9,7 @@ use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long a daemon may take to answer. One that is only slow needs much less.
+/// The timeout for a daemon's reply. One that is only slow needs much less.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Find problems, and say what to do about each

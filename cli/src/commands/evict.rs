@@ -9,14 +9,14 @@ use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
-/// Put a member out of the overlay for good
+/// Remove a member from the overlay permanently
 ///
 /// For a machine that was stolen, or whose owner may no longer take part. All members close their connections to it, also those
 /// that learn of it later. It keeps the keys that it has, and its writes stay. All open invites end.
 ///
-/// An admin evicts all members but the admins that have its own rank or a higher one: see `chinwag grants`. What an evicted admin
-/// has signed is void. Its invitees get new grants from this daemon, as members at most. An eviction can't be undone; the machine
-/// can only join anew.
+/// An admin evicts all members but the admins that have its own rank or a higher one: see `chinwag grants`. The grants
+/// and evictions that an evicted admin has signed become invalid. Its invitees get new grants from this daemon, as
+/// members at most. An eviction can't be undone; the machine can only join anew.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EvictArgs {
     /// The name or the id of a member
@@ -26,14 +26,14 @@ pub(crate) struct EvictArgs {
     /// Evict all members that have been down or stopped for this long, such as 30d. Only the time counts in which this daemon ran
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, conflicts_with_all = ["member", "drop", "root"])]
     offline_for: Option<std::time::Duration>,
-    /// Don't ask
+    /// Don't ask for confirmation
     #[arg(short, long)]
     yes: bool,
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Don't renew what the member has signed about NAME as an admin: a member that it has invited is out with it, and one that
-    /// it has evicted is in again; may be repeated
+    /// Don't renew the evicted admin's decision about NAME: a member that it invited is removed too, and one that it
+    /// evicted is readmitted; may be repeated
     #[arg(long, value_name = "NAME")]
     drop: Vec<String>,
     /// Evict any member, also from a machine that is no admin, with the root code from standard input
@@ -62,7 +62,7 @@ impl EvictArgs {
             let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
             request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
             plan.renewed.retain(|one| !self.drop.contains(&one.name));
-            // No more than what was shown: a thief may sign something meanwhile.
+            // Renew only the displayed entries: a stolen admin key may sign more meanwhile.
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
             if self.dry_run {
                 if !context.out.json(&plan)? {
@@ -108,7 +108,7 @@ fn describe(plan: &Evicted) -> String {
     said
 }
 
-/// Only a person at a terminal is asked.
+/// Asks for confirmation; an error without a terminal.
 fn ask(context: &mut Context, plan: &Evicted) -> Result<bool, End> {
     if !context.can_ask() {
         let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));

@@ -14,7 +14,7 @@ use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 ///
 /// The exit code is 1 if no key begins with the given text.
 ///
-/// Keys come page by page, so memory use stays small. Each line is true at its own moment; the whole is no snapshot.
+/// Keys come page by page, so memory use stays small. The export is not an atomic snapshot.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportArgs {
     /// Only keys that begin with this [default: all]
@@ -40,12 +40,12 @@ impl ExportArgs {
         .await?;
         context.out.raw(encoder.finish().as_bytes())?;
         context.out.say(&format!("{} exported", text::count(count, "key")))?;
-        // A script must not take it for a backup.
+        // A script must not mistake an empty export for a backup.
         Ok(if is_chosen && count == 0 { Exit::No } else { Exit::Yes })
     }
 }
 
-/// Passes the cells of a daemon on, page by page.
+/// Reads a daemon's cells, and passes each page to a callback.
 pub(super) async fn pages(
     client: &Client,
     mut query: CellsQuery,

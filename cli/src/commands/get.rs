@@ -10,7 +10,7 @@ use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Sibling};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 
-/// Show what a key holds
+/// Show the value of a key
 ///
 /// On a terminal a value is one readable text with a newline. In a pipe or a file it is its exact bytes, without a
 /// newline: `printf abc | chinwag set clip -; chinwag get clip | wc -c` prints 3. Counters, sets, flags and maps are
@@ -53,7 +53,7 @@ impl GetArgs {
     }
 }
 
-/// `expires 21 Dec 02:37 (in 3d00h)`; nothing for what stays.
+/// `expires 21 Dec 02:37 (in 3d00h)`; `None` if nothing expires.
 fn expiry(cell: &Cell) -> Option<String> {
     let is_whole = matches!(cell.content, Content::Register { .. } | Content::Flag { .. });
     let subject = if is_whole { "" } else { "part of it " };
@@ -64,7 +64,7 @@ fn expiry(cell: &Cell) -> Option<String> {
     }
 }
 
-/// Prints what a key or a field holds, for the command `verb`.
+/// Prints the content of a key or field. `verb` is the command, for hints.
 pub(crate) fn print(
     context: &mut Context,
     verb: &str,

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// Give a member another role, or a guest more time
 ///
-/// Only what a flag names changes. Only an admin can do this. The member may be offline: it gets the grant when it returns. A
-/// grant never takes rights away; to do that, evict the member and invite it again.
+/// Only the given flags take effect. Only an admin can do this. The member may be offline: it gets the grant when it
+/// returns. A grant never takes rights away; to do that, evict the member and invite it again.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct GrantArgs {
@@ -22,10 +22,10 @@ pub(crate) struct GrantArgs {
     /// Its new role
     #[arg(long, value_enum, value_name = "ROLE", group = "change")]
     role: Option<RoleArg>,
-    /// For how long it is a member from now on, such as 30d
+    /// Let its membership expire after this time, such as 30d
     #[arg(long = "for", value_name = "TIME", value_parser = guest_life, group = "change")]
     guest: Option<Duration>,
-    /// Make a guest a member without an end
+    /// Remove the expiry of a guest's membership
     #[arg(long, conflicts_with = "guest", group = "change")]
     forever: bool,
 }

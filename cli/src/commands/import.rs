@@ -31,7 +31,7 @@ const TRIES_MAX: usize = 8;
 /// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
 /// to a daemon, and all but the first of concurrent values or types. Then their keys are named, and the exit code is 1.
 ///
-/// After an error, earlier batches stay written: go on with `--existing skip`, or with `--existing overwrite` if there
+/// After an error, earlier batches stay written: continue with `--existing skip`, or with `--existing overwrite` if there
 /// are sets of more than 256 elements, which can be written in part.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArgs {
@@ -300,7 +300,7 @@ impl Import {
         Ok(())
     }
 
-    /// What exists at the place that a part writes.
+    /// Reads the key or field that a part writes.
     async fn cell(&self, number: usize) -> Result<Option<Cell>, Failure> {
         let part = &self.batch[number];
         match self.client.field(part.op.op.key(), &part.at, &CellQuery::default()).await {

@@ -6,7 +6,7 @@ use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
 use std::path::PathBuf;
 
-/// Found an overlay, with this machine as its first member
+/// Create an overlay, with this machine as its first member
 ///
 /// A running daemon becomes the first member. Without one the data directory is prepared, and `chinwag up` starts the
 /// daemon.

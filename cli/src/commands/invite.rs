@@ -18,13 +18,13 @@ pub(crate) struct InviteArgs {
     /// The number of machines that may join by it
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=INVITE_USES_MAX as i64))]
     uses: u32,
-    /// How long it is valid, such as 10m, 2h or 7d
+    /// Let the invite expire after this time, such as 10m, 2h or 7d
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = invite_life)]
     expires: Duration,
     /// The role of the machines that join
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
-    /// For how long each machine is a member after the invite has ended, such as 30d; for ever without this
+    /// Let each machine's membership expire this long after the invite does, such as 30d [default: never]
     #[arg(long = "for", value_name = "TIME", value_parser = guest_life)]
     guest: Option<Duration>,
     /// Draw the invite as a QR code too, for a phone or a camera
@@ -32,7 +32,7 @@ pub(crate) struct InviteArgs {
     qr: bool,
 }
 
-/// What a member may do.
+/// A member's role, as a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum RoleArg {
     /// Reads and replicates

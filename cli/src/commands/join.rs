@@ -13,16 +13,16 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// How long to try before a join counts as failed.
+/// The timeout of a join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a daemon that joins is asked how far it is.
+/// The interval at which a joining daemon's progress is polled.
 const POLL: Duration = Duration::from_millis(10);
-/// How long no state may arrive before a new member stops waiting for it. The join itself is done by then.
+/// The wait for the overlay's state ends after this time without progress. The join itself is complete by then.
 const CATCH_UP: Duration = Duration::from_secs(3);
 
 /// Join an overlay by an invite
 ///
-/// Without a running daemon one is started in the background. On a member of the same overlay, an invite shows the way to
+/// Without a running daemon one is started in the background. On a member of the same overlay, an invite reconnects it to
 /// the others when all addresses have changed.
 ///
 /// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag import`.
@@ -31,10 +31,10 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 /// either, `join` asks on a terminal and refuses elsewhere.
 #[derive(Debug, clap::Args)]
 pub(crate) struct JoinArgs {
-    /// What `chinwag invite` printed: cw2…, also with the spaces and line breaks that a mail or a chat has added
+    /// The invite, cw2…; spaces and line breaks from a mail or a chat are ignored
     #[arg(required = true, num_args = 1.., value_name = "TOKEN")]
     words: Vec<String>,
-    /// Bring this daemon's own keys into the overlay, but for those that have another value there
+    /// Merge this daemon's own keys into the overlay, except those that have another value there
     #[arg(long)]
     merge: bool,
     /// Join without this daemon's own keys
@@ -73,7 +73,7 @@ impl JoinArgs {
         };
         let joined = self.join(context, &client, token, overlay.as_str()).await;
         if joined.is_err() && running.is_none() {
-            // The daemon was started for this join only. That it ends is no part of the answer.
+            // The daemon was started for this join only. A failure to stop it must not hide the join's error.
             if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
                 let _ = process::ended(&stopping).await;
             }
@@ -186,7 +186,7 @@ async fn join_and_catch_up(
     }
 }
 
-/// The state that arrives, as a bar.
+/// A progress bar for the incoming state transfer.
 #[derive(Default)]
 struct Arriving {
     cells: u64,
@@ -194,7 +194,7 @@ struct Arriving {
 }
 
 impl Arriving {
-    /// Whether more has come since the last look.
+    /// Updates the bar, and returns whether more cells have arrived.
     fn look(&mut self, context: &Context, status: &Status) -> bool {
         let Some(coming) = &status.coming else { return false };
         let bar = self.bar.get_or_insert_with(|| progress::of_cells(context, &coming.from));

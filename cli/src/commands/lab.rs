@@ -14,10 +14,10 @@ pub(crate) struct LabArgs {
     /// The number of daemons
     #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
     daemons: u8,
-    /// Prove that they work: write, read, kill -9, restart, stop one; then end and exit with 0 or 1
+    /// Run a smoke test (write, read, kill -9, restart, stop), and exit with 0 or 1
     #[arg(long)]
     check: bool,
-    /// With --check: go on after a step that failed
+    /// With --check: continue after a failed step
     #[arg(long, requires = "check")]
     keep_going: bool,
     /// Serve a page on 127.0.0.1 that shows them, with buttons to write, pause, kill, and cut the overlay in two
@@ -26,7 +26,7 @@ pub(crate) struct LabArgs {
     /// Keep their data in this directory, and find it there the next time
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// How fast failures are detected: fast, lan or wan [default: lan]
+    /// The timing of failure detection: fast, lan or wan [default: lan]
     #[arg(long, value_name = "PROFILE", value_parser = ["fast", "lan", "wan"])]
     profile: Option<String>,
 }

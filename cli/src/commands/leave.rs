@@ -8,10 +8,10 @@ use indicatif::ProgressBar;
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// How often the progress of the hand-over is read.
+/// The interval at which the hand-over's progress is polled.
 const POLL: Duration = Duration::from_millis(250);
 
-/// Leave the overlay for good, and end the daemon
+/// Leave the overlay permanently, and stop the daemon
 ///
 /// The daemon first hands over every write and DHT record that only this machine has; that needs another member that is online and
 /// may write. Then it erases its key and moves its copy of the data to a directory left-* in the data directory. Members that it

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// Write the manual pages, one a command
 ///
-/// For whoever makes a package. They are made from the same text as `--help`.
+/// For packagers. They are made from the same text as `--help`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
     /// Write them into this directory, which is made if it is missing

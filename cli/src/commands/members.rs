@@ -27,9 +27,9 @@ pub(crate) struct MembersArgs {
     /// Show also the ping timeout (RTO), the mean stall and the id of each member
     #[arg(long)]
     verbose: bool,
-    /// Exit with 0 if this member's name sorts first among the living, else with 1: the same cron job on all machines then
-    /// runs on one of them. While the network is cut, each part has a first member, and so has a machine that is offline; it
-    /// prints a warning
+    /// Exit with 0 if this member's name sorts first among the live members, else with 1: the same cron job on all
+    /// machines then runs on one of them. While the network is cut, each part has a first member, and so has a machine
+    /// that is offline; it prints a warning
     #[arg(long, conflicts_with_all = ["state", "verbose"])]
     first: bool,
 }
@@ -162,7 +162,7 @@ fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Keeps the first living member. A suspect counts as living: it may be running the job.
+/// Keeps the first live member. A suspect counts as live: it may be running the job.
 fn first(context: &mut Context, mut members: Members) -> Result<Exit, End> {
     members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));

@@ -11,7 +11,7 @@ const NAMED_MAX: usize = 8;
 
 /// Check which members can reach each other
 ///
-/// Calls every member that is not down. Each pings the members to which it is connected, and reports those that do not
+/// Asks every member that is not down. Each pings the members to which it is connected, and reports those that do not
 /// answer. This takes a few round trips, or up to 4 s if a member is silent. Exits 1 if a member does not answer, or
 /// cannot reach another one.
 #[derive(Debug, clap::Args)]

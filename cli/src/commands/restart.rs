@@ -5,12 +5,12 @@ use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, h
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
 
-/// How long a daemon may take to start: one with a million keys reads them first.
+/// The timeout for a daemon's start. One with a million keys reads them first.
 const START_WITHIN: Duration = Duration::from_secs(60);
-/// How often it is asked whether it has started.
+/// The interval at which the start is polled.
 const POLL: Duration = Duration::from_millis(10);
 
-/// End the daemon and start it again, as it was started before
+/// Restart the daemon with the same settings
 ///
 /// It keeps its flags, environment and log, and runs the program that is installed now. It stays a member of its overlay.
 #[derive(Debug, clap::Args)]
@@ -38,7 +38,7 @@ impl RestartArgs {
     }
 }
 
-/// Waits for the next life of the process.
+/// Waits until the daemon answers with a new generation.
 async fn started(
     context: &Context,
     client: &Client,

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 /// Keys written at once, at most.
 const IN_FLIGHT: usize = 64;
 
-/// Write keys again as a snapshot has them
+/// Restore keys from a snapshot
 ///
 /// Keys that match the pattern and were deleted or changed since the snapshot get its values. They are ordinary writes, which
 /// all members receive. Keys that are not in the snapshot stay, and so does a key that another client writes meanwhile.
@@ -49,7 +49,7 @@ pub(crate) struct RestoreArgs {
     wait: WaitArgs,
 }
 
-/// What was restored, or would be.
+/// The result of a restore or of a dry run.
 #[derive(Debug, Default, Serialize)]
 struct Restored {
     /// The snapshot.
@@ -131,7 +131,7 @@ struct Restore {
 /// The operations that restore one key.
 struct Repair {
     key: String,
-    /// What the key held when they were planned.
+    /// The key's content when the operations were planned.
     now: Option<Cell>,
     ops: Vec<Operation>,
 }
@@ -247,7 +247,7 @@ impl Restored {
     }
 }
 
-/// The snapshot that is meant: the newest whose name begins so.
+/// The newest snapshot whose name begins with `wanted`; or `latest`, or `yesterday`.
 fn chosen<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
     let midnight = now.start_of_day().map_or(0, |midnight| midnight.timestamp().as_millisecond());
     let is_meant = |snapshot: &&Snapshot| match wanted {
@@ -289,7 +289,7 @@ impl Present {
         Ok(self.page.front())
     }
 
-    /// What `key` holds. The keys must be asked for in order.
+    /// Returns the current cell of `key`. Keys must be requested in order.
     async fn get(&mut self, key: &str) -> Result<Option<Cell>, Failure> {
         while self.peek().await?.is_some_and(|cell| cell.key.as_str() < key) {
             self.page.pop_front();

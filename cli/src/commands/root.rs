@@ -9,9 +9,10 @@ use std::io::{self, BufRead, IsTerminal as _};
 
 /// Show the overlay's root code, to be kept on paper
 ///
-/// With the root code, `chinwag evict --root` puts out any member from any machine. It is needed if the machine of the only admin
-/// is stolen. `chinwag init` shows it. The key behind it is on the disk only after `chinwag init --keep-root`, or if the daemon has
-/// founded the overlay without a person. Remove it there once you have the code elsewhere: a thief of that machine could use it too.
+/// With the root code, `chinwag evict --root` evicts any member from any machine. It is needed if the machine of the only
+/// admin is stolen. `chinwag init` shows it. The key behind it is on the disk only after `chinwag init --keep-root`, or
+/// if the daemon has created the overlay unattended. Remove it there once you have the code elsewhere: a thief of that
+/// machine could use it too.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RootArgs {
     /// Delete the root key from this machine's disk. The code must be typed on standard input

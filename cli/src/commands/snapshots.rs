@@ -8,9 +8,9 @@ use serde::Serialize;
 
 /// List the snapshots of the daemon's keys, or take one
 ///
-/// Once a day the daemon writes all keys to a file in its data directory, if they have changed. It keeps the snapshots of the
-/// last 24 hours, one for each of seven days, and one for each of the four weeks before. `chinwag restore` writes keys again
-/// as a snapshot has them.
+/// Once a day the daemon writes all keys to a file in its data directory, if they have changed. It keeps the snapshots of
+/// the last 24 hours, one for each of seven days, and one for each of the four weeks before. `chinwag restore` restores
+/// keys from one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SnapshotsArgs {
     /// Take a snapshot now

@@ -5,7 +5,7 @@ use crate::{daemon, process};
 use chinwag_api::{Exit, Status, StopRequest, human};
 use chinwag_base::key::printable;
 
-/// End the daemon; it stays a member of its overlay
+/// Stop the daemon; it stays a member of its overlay
 ///
 /// The others see it as stopped at once, and keep the writes that it misses. TERM and Ctrl-C do the same. `chinwag up -d` starts it again.
 #[derive(Debug, clap::Args)]

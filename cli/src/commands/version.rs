@@ -10,7 +10,7 @@ use serde::Serialize;
 #[derive(Debug, clap::Args)]
 pub(crate) struct VersionArgs {}
 
-/// What `version --json` answers: this program, and the daemon.
+/// The output of `version --json`: the versions of this program and of the daemon.
 #[derive(Debug, Serialize)]
 struct Versions {
     version: String,
@@ -25,7 +25,7 @@ impl Schema for Versions {
 
 impl VersionArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        // The question is about this program; that no daemon can be asked is no failure.
+        // An unreachable daemon is not an error here.
         let daemon = match select::find(&context.global.selector(), &context.runtime) {
             Ok(Some(client)) => client.version().await.ok(),
             _ => None,

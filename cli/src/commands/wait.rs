@@ -7,8 +7,8 @@ use std::time::Duration;
 
 /// Wait until all members hold the same state
 ///
-/// Each member is compared anew, so a write that any of them acknowledged before this command is here when it succeeds. The
-/// exit code is 1 if the time is over first. Members that write without a pause never hold the same state.
+/// Each member is compared anew, so a write that any of them acknowledged before this command is here when it succeeds.
+/// The exit code is 1 on a timeout. Members that write without a pause never hold the same state.
 #[derive(Debug, clap::Args)]
 pub(crate) struct WaitArgs {
     /// Don't wait for members that are down or stopped

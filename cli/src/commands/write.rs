@@ -15,10 +15,10 @@ use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a command looks up how far its write has spread, after an interruption.
+/// The timeout for looking up an interrupted write.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
 
-/// How many members must hold the write, and how long to wait for them.
+/// The flags `--wait` and `--timeout`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct WaitArgs {
     /// Return once this many members hold the write durably. all and majority count every member, also those that are stopped
@@ -57,7 +57,7 @@ pub(crate) struct FieldArgs {
     pub(crate) field: Vec<String>,
 }
 
-/// What a command writes: a key, or a field of it.
+/// The key or field that a command writes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PlaceArgs {
     /// The key
@@ -74,7 +74,7 @@ impl PlaceArgs {
     }
 }
 
-/// When a written value expires.
+/// The flags `--ttl` and `--ephemeral`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LendArgs {
     /// Expire after this time, such as 30s, 12h or 3d. Each member applies it by its own clock
@@ -136,7 +136,7 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
     }
 }
 
-/// How far a write has spread.
+/// The replication of a write.
 struct Spread {
     /// The members that are known to hold it.
     holders: usize,

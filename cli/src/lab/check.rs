@@ -1,7 +1,7 @@
-//! The check: the life of an overlay in seven steps, each with the time it took and the time it should take.
+//! The smoke test: seven steps in the life cycle of an overlay, each with its duration and its budget.
 //!
-//! The exit code judges behaviour, with [`STEP_TIMEOUT`] a step: a slow machine is not a broken overlay. What took
-//! longer than its budget is marked.
+//! The exit code depends only on behaviour, with [`STEP_TIMEOUT`] for each step: a slow machine is not a broken overlay.
+//! Steps over their budget are marked.
 
 use super::child::{self, Child};
 use super::{Lab, POLL, STEP_TIMEOUT};
@@ -17,7 +17,7 @@ use chinwag_base::key::printable;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// With two, nobody is left to confirm that the other is dead.
+/// With two daemons, none is left to confirm a failure.
 pub(crate) const DAEMONS_MIN: u8 = 3;
 
 const AGREE_BUDGET: Duration = Duration::from_millis(1_000);
@@ -30,7 +30,7 @@ const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 const RECORD_KEY: &str = "check/record";
 const RECORD: &str = "held by its owners";
 
-/// What was seen in one step.
+/// The result of one step.
 #[derive(Debug, Serialize)]
 struct Seen {
     step: Step,
@@ -87,7 +87,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
     for step in STEPS {
         check.step = step;
         let begun = Instant::now();
-        // Each step has its own limits; this one is for what should never hang.
+        // Each step has its own limits; this one catches a hang elsewhere.
         let result = tokio::time::timeout(STEP_TIMEOUT * 2, check.take(step)).await;
         check.lab.log.collect();
         let ended = || Err(Failure::new(Kind::Timeout, "the step does not end").into());
@@ -97,7 +97,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
             Err(end) => return Err(end),
         };
         check.note(failure.message, begun.elapsed(), None, Some(failure.because))?;
-        // Without daemons there is nothing to go on with.
+        // The later steps need the daemons.
         if !keep_going || step == Step::Agree {
             break;
         }
@@ -148,12 +148,12 @@ impl Check<'_> {
         }
     }
 
-    /// Notes what works, with the time that it took.
+    /// Records a passed step with its duration.
     fn works(&mut self, what: String, took: Duration, budget: Option<Duration>) -> Result<(), End> {
         self.note(what, took, budget, None)
     }
 
-    /// Keeps and prints what was seen. It does not work if there are reasons.
+    /// Records and prints a step's result. It has failed if `because` is given.
     fn note(
         &mut self,
         what: String,
@@ -278,7 +278,7 @@ impl Check<'_> {
     async fn restart(&mut self) -> Result<(), End> {
         let victim = self.lab.count - 1;
         let label = self.lab.children[victim].label().to_owned();
-        // What it has missed.
+        // A write that the killed daemon misses.
         let missed = WriteOp::Incr { key: "check/counter".into(), by: 1 };
         let writer = self.lab.children[0].client()?;
         let written =
@@ -331,7 +331,7 @@ impl Check<'_> {
         self.works("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
     }
 
-    /// Waits until all others see the member in a wanted state. That one accuses another running member is a failure.
+    /// Waits until all others see the member in a wanted state. Fails if one of them accuses a running member.
     async fn until(&self, name: &str, wanted: fn(MemberState) -> bool, verb: &str) -> Result<(), Failure> {
         let begun = Instant::now();
         let observers = self.lab.children.iter().filter(|c| c.is_running() && c.name() != name);

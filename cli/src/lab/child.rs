@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::mpsc;
 
-/// How long a daemon may take to stop before it is killed.
+/// The timeout for a daemon's exit, after which it is killed.
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
 /// Log lines that wait to be printed; further ones wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
@@ -31,7 +31,7 @@ const NOT_INHERITED: [&str; 9] = [
     "CHINWAG_ON_MEMBER",
 ];
 
-/// A daemon.
+/// A daemon's process.
 pub(super) struct Child {
     name: String,
     process: tokio::process::Child,
@@ -175,7 +175,7 @@ impl Child {
         !self.listens() && self.is_running() && self.is_up(runtime).unwrap_or(false)
     }
 
-    /// Waits until it belongs to the overlay and knows another member. How long that took since its start.
+    /// Waits until it belongs to the overlay and knows another member. Returns the time since its start.
     pub(super) async fn wait_until_joined(&mut self, patience: Duration) -> Result<Duration, Failure> {
         let give_up = Instant::now() + patience;
         let client = self.client()?;
@@ -203,7 +203,7 @@ impl Child {
         }
     }
 
-    /// How it ended; `None` at each further call.
+    /// Polls the process, and returns its exit status once.
     pub(super) fn has_ended(&mut self) -> Option<ExitStatus> {
         if self.ended.is_some() {
             return None;
@@ -216,7 +216,7 @@ impl Child {
         self.ended.is_none()
     }
 
-    /// How it ended, if it has been waited for.
+    /// The exit status, once the process has been reaped.
     pub(super) fn exit_status(&self) -> Option<ExitStatus> {
         self.ended
     }

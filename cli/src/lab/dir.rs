@@ -47,7 +47,7 @@ impl Ground {
         self.data(name).join("overlay.toml").exists()
     }
 
-    /// Makes the overlay, unless an earlier lab in the same directory has.
+    /// Creates the overlay, unless an earlier lab in the same directory has.
     pub(super) fn found(&self, name: &str) -> Result<(), Failure> {
         if self.has_papers(name) {
             return Ok(());
@@ -82,7 +82,7 @@ impl Ground {
 impl Drop for Ground {
     fn drop(&mut self) {
         if self.is_temporary && !self.is_in_use() {
-            // What remains is in a directory that the system empties.
+            // The system cleans its temporary directory eventually.
             let _ = fs::remove_dir_all(&self.dir);
         }
     }

@@ -28,9 +28,9 @@ use tokio::sync::mpsc;
 
 /// Daemons in one lab. Each is a process with a few threads and up to 30 MB.
 pub(crate) const DAEMONS_MAX: u8 = 64;
-/// How long a step may take before it counts as failed.
+/// The timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often daemons are asked while something is awaited. An answer costs well below a millisecond.
+/// The interval at which daemons are polled. A request costs well below a millisecond.
 const POLL: Duration = Duration::from_millis(5);
 /// The first names; then node11, node12 and so on.
 const NAMES: [&str; 10] =

@@ -40,7 +40,7 @@ struct LabState {
     members: Vec<LabProcess>,
 }
 
-/// What a process does, whatever the others believe of it.
+/// The actual state of a process, regardless of the membership's view.
 #[derive(Debug, Serialize)]
 struct LabProcess {
     name: String,
@@ -85,7 +85,7 @@ impl Remote {
     ) -> Result<T, Failure> {
         let ended = || Failure::new(Kind::Gone, "the lab has ended");
         let (reply, answer) = oneshot::channel();
-        // A request that was given up takes no reply.
+        // A cancelled request drops its receiver.
         let job = Box::new(move |lab: &mut Lab| drop(reply.send(work(lab))));
         self.0.send(job).await.map_err(|_| ended())?;
         answer.await.map_err(|_| ended())
@@ -166,7 +166,7 @@ async fn act(State(remote): State<Remote>, Path((action, name)): Path<(String, S
         "pause" => remote.with(move |lab| lab.member(&member).map(Child::pause)).await??,
         "resume" => {
             remote.with(move |lab| lab.member(&member).map(Child::resume)).await??;
-            // What was cut or healed while it could not listen.
+            // Applies the cuts that changed while it was paused.
             remote.sever(Some(name)).await?;
         }
         "kill" => {
@@ -226,7 +226,7 @@ impl Lab {
         Ok(())
     }
 
-    /// The cut for each daemon that can listen, or for one of them.
+    /// The cut request for each running, unpaused daemon, or for one of them.
     pub(super) fn cut_orders(&self, only: Option<&str>) -> Vec<CutOrder> {
         let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
         let listens = |child: &&Child| child.is_running() && !child.is_paused();

@@ -69,7 +69,7 @@ fn is_over(evidence: &[Clue]) -> bool {
     evidence.last().is_none_or(is_recovery)
 }
 
-/// What the evidence says about a silent member's machine.
+/// The likely cause of a member's silence.
 #[derive(Debug, PartialEq, Eq)]
 enum Cause {
     /// The machine refuses connections to the daemon's port.

@@ -22,19 +22,19 @@ pub(crate) enum Color {
 /// The meaning of a piece of text, which decides its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// All is well.
+    /// Success.
     Good,
-    /// It needs attention.
+    /// A warning.
     Warning,
-    /// It does not work.
+    /// A failure.
     Bad,
     /// The heading of a table.
     Heading,
-    /// It matters less.
+    /// Secondary text.
     Faint,
     /// One of several sources, told apart by colour.
     Source(usize),
-    /// Black on white, as a camera reads it.
+    /// Black on white, for QR codes.
     Ink,
 }
 
@@ -154,7 +154,7 @@ impl Output {
         self.raw(format!("{text}\n").as_bytes())
     }
 
-    /// A line that says what a command has done.
+    /// Prints a success message after a tick.
     pub(crate) fn done(&mut self, text: &str) -> io::Result<()> {
         let tick = self.paint(Tone::Good, "✓");
         self.line(&format!("{tick} {text}"))
@@ -175,7 +175,7 @@ impl Output {
         Ok(())
     }
 
-    /// Bytes of data, exactly these.
+    /// Writes bytes to standard output unchanged.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.data.write_all(bytes)?;
         self.data.flush()
@@ -189,7 +189,7 @@ impl Output {
         Ok(self.json)
     }
 
-    /// A message, unless `--json` is set.
+    /// Prints a message to standard error, unless `--json` is set.
     pub(crate) fn say(&mut self, text: &str) -> io::Result<()> {
         if self.json { Ok(()) } else { self.prose(text) }
     }

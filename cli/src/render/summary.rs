@@ -1,4 +1,4 @@
-//! The verdict: one sentence on what matters most in an overlay, and a line on the rest.
+//! The summary of an overlay: one sentence on what matters most, and a line on the rest.
 //!
 //! `chinwag top` and the web page show the same sentences. `web/page/verdicts.json` has a view and its sentences for every
 //! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
@@ -14,13 +14,13 @@ const DISK_PROBLEMS: [&str; 3] = ["storage", "space", "disk"];
 /// The kind of problem of a machine that is cut off.
 const OFFLINE: &str = "offline";
 
-/// What a verdict is about: an overlay at one moment, as one of its members sees it.
+/// The input of a summary: an overlay at one moment, as one of its members sees it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct View {
     /// The member that observes.
     pub(crate) name: String,
-    /// What came instead of an answer.
+    /// The reason why there is no reply.
     pub(crate) failure: Option<NoAnswer>,
     /// The time of the view as text, unless the view is live.
     pub(crate) at: Option<String>,
@@ -38,7 +38,7 @@ pub(crate) struct View {
     pub(crate) members: Vec<Seen>,
 }
 
-/// What came instead of an answer.
+/// The reason why there is no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum NoAnswer {
@@ -50,10 +50,10 @@ pub(crate) enum NoAnswer {
     Token,
 }
 
-/// A transfer of whole cells.
+/// A state transfer in progress.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Coming {
-    /// The member that sends them.
+    /// The sender's name.
     pub(crate) from: String,
     /// Cells that have arrived.
     pub(crate) cells: u64,
@@ -66,12 +66,12 @@ pub(crate) struct Coming {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Seen {
-    /// Its name.
+    /// The member's name.
     pub(crate) name: String,
     /// Whether it is the observer.
     #[serde(rename = "self", default)]
     pub(crate) is_self: bool,
-    /// The byte of its mark.
+    /// The member's health, as a byte.
     pub(crate) mark: u8,
     /// Writes that it lacks.
     #[serde(default)]
@@ -91,12 +91,12 @@ impl Seen {
     }
 }
 
-/// One sentence that would do alone, and a line on the rest, which may be empty. Commands are between backticks.
+/// A heading that suffices alone, and a line of detail, which may be empty. Commands are between backticks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Verdict {
-    /// The sentence.
+    /// The most important fact.
     pub(crate) heading: String,
-    /// The rest.
+    /// The details.
     pub(crate) line: String,
     /// Whether all members are up and have the same state.
     pub(crate) is_agreed: bool,
@@ -108,7 +108,7 @@ impl Verdict {
     }
 }
 
-/// The verdict on a view. The first case that holds is the heading.
+/// Summarises a view. The first case that applies becomes the heading.
 pub(crate) fn verdict(view: &View) -> Verdict {
     let name = &view.name;
     match (view.failure, &view.at) {
@@ -176,7 +176,7 @@ fn past(view: &View, at: &str) -> Verdict {
     Verdict { heading: format!("At {at} {}", verdict.heading), ..verdict }
 }
 
-/// The members of a view, by what their marks say.
+/// The members of a view, grouped by health.
 struct Sight<'a> {
     view: &'a View,
     down: Vec<&'a Seen>,
@@ -184,9 +184,9 @@ struct Sight<'a> {
     silent: Vec<&'a Seen>,
     behind: Vec<&'a Seen>,
     stopped: Vec<&'a Seen>,
-    /// How many members agree.
+    /// The number of members that are in sync.
     agreed: usize,
-    /// How many members there are, online or not.
+    /// The number of all members, online or not.
     all: usize,
 }
 
@@ -264,7 +264,7 @@ impl<'a> Sight<'a> {
     fn differing(&self) -> Verdict {
         let details = self.details();
         match (self.agreed, &details[..]) {
-            // It takes two to agree.
+            // One member alone isn't reported as agreeing.
             (0 | 1, [first, rest @ ..]) => Verdict::new(first, rest.join(" ")),
             (agreed, _) => {
                 let heading = format!("{agreed} of {} members {}.", self.all, self.tense("agree", "agreed"));
@@ -316,7 +316,7 @@ impl<'a> Sight<'a> {
         if members.len() == 1 { self.tense("is", "was") } else { self.tense("are", "were") }
     }
 
-    /// The word for the time of the view.
+    /// Picks the present or the past tense, by the time of the view.
     fn tense<'w>(&self, present: &'w str, past: &'w str) -> &'w str {
         if self.view.at.is_some() { past } else { present }
     }

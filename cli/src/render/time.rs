@@ -14,7 +14,7 @@ pub(crate) fn moment(unix_ms: u64) -> String {
     shown(unix_ms, &Zoned::now(), false)
 }
 
-/// The same to the millisecond: `02:37:13.118`, `21 Dec 02:37:13.118`.
+/// Like [`moment`], to the millisecond: `02:37:13.118`, `21 Dec 02:37:13.118`.
 pub(crate) fn moment_ms(unix_ms: u64) -> String {
     shown(unix_ms, &Zoned::now(), true)
 }

@@ -20,7 +20,7 @@ pub(crate) fn shown(value: &Bytes) -> String {
     }
 }
 
-/// A content on one line.
+/// A cell's content on one line.
 pub(crate) fn summary(content: &Content) -> String {
     match content {
         Content::Register { value, siblings } if siblings.len() > 1 => {

@@ -132,7 +132,7 @@ async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
     assert_eq!((got.exit.as_str(), got.out.as_str()), ("0", ""), "{}", got.err);
     assert!(std::fs::read(path("out")).unwrap() == bytes);
 
-    // Half a file is none.
+    // An incomplete download leaves no file.
     let gone = BlobHash::of(&bytes[2 * 262_144..]).to_string();
     blobs.lock().unwrap().remove(&gone);
     std::fs::write(path("out"), "as it was").unwrap();

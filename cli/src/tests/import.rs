@@ -1,4 +1,4 @@
-//! Export and import against a daemon that says what the test wants.
+//! Export and import against a fake daemon.
 
 use super::*;
 
@@ -37,15 +37,15 @@ async fn an_export_is_a_line_a_key_page_by_page() {
     assert_eq!(world.chinwag(&["export", "a"]).await, ran(0, &out, "2 keys exported\n"));
     assert_eq!(world.chinwag(&["export", "a", "--json"]).await, ran(0, &out, ""));
 
-    // A daemon that pages for ever is left.
+    // An empty page ends the export, even if it has a `next`.
     let world = World::of(|_| Says::yes(&Cells { cells: vec![], next: Some("z".into()) }));
     assert_eq!(world.chinwag(&["export"]).await, ran(0, "", "0 keys exported\n"));
 }
 
-/// A key, and what is there.
+/// A key and its content.
 type Held = (&'static str, fn() -> Content);
 
-/// A daemon that holds `held`, and takes a write if nothing stands against it.
+/// A fake daemon with these keys. It accepts a write whose conditions hold.
 fn holds(held: &'static [Held]) -> World {
     World::of(move |asked| {
         let found = |key: &str| held.iter().find(|(held, _)| *held == key).map(|(_, content)| content());
@@ -78,7 +78,7 @@ fn writes(world: &World) -> Vec<String> {
     asked.into_iter().filter(|asked| asked.method == "POST").map(|asked| asked.body).collect()
 }
 
-/// Imports lines into a daemon that holds `held`. Returns what was said and written.
+/// Imports lines into a daemon that holds `held`. Returns the output and the write requests.
 async fn import(held: &'static [Held], lines: &[Cell], existing: &str) -> (Ran, Vec<String>) {
     let world = holds(held);
     let told = world.chinwag(&["import", &file(&world, lines), "--existing", existing]).await;

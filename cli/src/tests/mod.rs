@@ -1,4 +1,4 @@
-//! Commands against a daemon that says what the test wants: what they print, and how they exit.
+//! Commands against a fake daemon: their output and their exit codes.
 
 use crate::args::Cli;
 use crate::context::{Context, Global};

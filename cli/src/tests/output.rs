@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A reader that has gone.
+/// A closed pipe.
 struct Gone;
 
 impl Write for Gone {

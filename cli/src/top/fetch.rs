@@ -5,14 +5,14 @@ use chinwag_api::{
 };
 use std::time::Duration;
 
-/// A daemon that takes longer counts as silent.
+/// A daemon that takes longer counts as unresponsive.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Writes that fit a tall terminal.
 const WRITES_MAX: u32 = 60;
 /// Keys that are listed; `chinwag keys` shows all.
 const KEYS_MAX: u32 = 500;
 
-/// The state of everything that the first screen shows.
+/// The replies that the overview needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Answers {
     pub(crate) status: Status,
@@ -21,14 +21,14 @@ pub(crate) struct Answers {
     pub(crate) writes: Vec<LatestWrite>,
 }
 
-/// What another screen asks for.
+/// The request of a detail screen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Question {
     /// The evidence about the member with this id.
     Why(String),
-    /// The first keys and what they hold.
+    /// The first keys with their values.
     Keys,
-    /// Which members reach each other. It makes every member ping, so it is asked once.
+    /// The connectivity. It makes every member ping, so it is requested once.
     Reach,
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum Detail {
     Reach(Reach),
 }
 
-/// Asks for everything that came since `after`.
+/// Fetches the overview's data, with the history since `after`.
 pub(crate) async fn answers(client: &Client, after: Option<(u64, u64)>) -> Result<Answers, Failure> {
     let client = client.clone().with_timeout(PATIENCE);
     let (status, members, history, writes) = tokio::try_join!(
@@ -52,7 +52,7 @@ pub(crate) async fn answers(client: &Client, after: Option<(u64, u64)>) -> Resul
     Ok(Answers { status, members, history, writes: writes.writes })
 }
 
-/// Asks for what a screen shows.
+/// Fetches the data of a detail screen.
 pub(crate) async fn detail(client: &Client, question: &Question) -> Result<Detail, Failure> {
     Ok(match question {
         Question::Why(id) => Detail::Why(Box::new(client.explain(id).await?)),

@@ -30,14 +30,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often everything is asked for.
+/// The refresh interval.
 const EVERY: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
 const SIZE: (u16, u16) = (120, 40);
 /// Lines of the lists in a single frame.
 const LISTED: u16 = 12;
 
-/// What arrives while a screen is shown.
+/// An input of the event loop.
 enum Arrival {
     Key(Event),
     Answers(Box<Result<Answers, Failure>>),

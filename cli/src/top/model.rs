@@ -1,4 +1,4 @@
-//! What `chinwag top` knows, what is chosen of it, and what each key does.
+//! The state of `chinwag top`, and its key bindings.
 
 use super::fetch::{Answers, Detail, Question};
 use super::timeline::{SPAN_S, Timeline};
@@ -10,7 +10,7 @@ use jiff::{Timestamp, tz::TimeZone};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::cmp::Reverse;
 
-/// Up to so many members keep their places; of more, those that were in sync all the time are one row.
+/// Up to this many members each have a row. Beyond it, those that were always in sync share one.
 const FOLD: usize = 24;
 /// Characters of a name in a sentence. Valid names are shorter, unless a name is shared.
 const NAME_MAX: usize = 80;
@@ -24,9 +24,9 @@ pub(crate) enum Screen {
     Why(NodeId),
     /// Keys and values, or one key of them.
     Keys { chosen: usize, is_open: bool },
-    /// Which members reach each other.
+    /// The connectivity matrix.
     Reach,
-    /// Keys and marks.
+    /// The key bindings and the legend.
     Help,
 }
 
@@ -52,11 +52,11 @@ impl Sort {
     }
 }
 
-/// What a key asks of the program.
+/// The event loop's next action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wish {
     Draw,
-    /// Ask for what the screen shows.
+    /// Fetch the screen's data.
     Ask,
     Quit,
 }
@@ -91,7 +91,7 @@ pub(crate) struct Model {
     pub(crate) column_s: u64,
     /// The digest of the state at the time of `detail`.
     detail_of: Option<Digest>,
-    /// Since when the daemon does not answer.
+    /// The second of the last reply, while the daemon is unresponsive.
     lost: Option<u64>,
     now: u64,
     zone: TimeZone,
@@ -122,7 +122,7 @@ impl Model {
         }
     }
 
-    /// Takes the answers of the second `now`, or notes that the daemon is silent.
+    /// Applies the replies of the second `now`, or records that the daemon is unresponsive.
     pub(crate) fn take(&mut self, answers: Result<Answers, Failure>, now: u64) {
         match answers {
             Ok(answers) => {
@@ -135,17 +135,17 @@ impl Model {
         self.now = now;
     }
 
-    /// Whether the daemon is silent.
+    /// Whether the daemon is unresponsive.
     pub(crate) fn is_lost(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// The second that the states are of, if not of the present: the chosen one, or that of the last answer.
+    /// The displayed second unless it is the present: the selected one, or that of the last reply.
     pub(crate) fn past(&self) -> Option<u64> {
         self.at.or(self.lost)
     }
 
-    /// Takes the answer to a question. If the screen has changed since, it asks another one.
+    /// Stores the reply for a detail screen. If the screen has changed since, it requests a new fetch.
     pub(crate) fn answer(&mut self, question: &Question, answer: Result<Detail, Failure>) -> Wish {
         if self.question().as_ref() != Some(question) {
             return Wish::Ask;
@@ -164,7 +164,7 @@ impl Model {
         }
     }
 
-    /// What the screen needs besides the members.
+    /// The request for the current detail screen.
     pub(crate) fn question(&self) -> Option<Question> {
         match self.screen {
             Screen::Now | Screen::Help => None,
@@ -193,7 +193,7 @@ impl Model {
         self.clock(self.at.unwrap_or(self.now), "%H:%M:%S")
     }
 
-    /// The sentence on the moment that is shown.
+    /// The summary of the displayed moment.
     pub(crate) fn verdict(&self) -> Verdict {
         let Status { name, problems, overlay, coming, keys, .. } = &self.status;
         let problems = problems.iter().chain(&self.members.problems);
@@ -220,7 +220,7 @@ impl Model {
         })
     }
 
-    /// The mark of a member at the moment that is shown. Its present state is newer than the history's last second.
+    /// The health of a member at the moment that is shown. Its present state is newer than the history's last second.
     fn mark(&self, member: &Member) -> Mark {
         let row = self.timeline.row(&member.id);
         if let Some(at) = self.at {
@@ -277,7 +277,7 @@ impl Model {
         (shown, calm)
     }
 
-    /// What a key does.
+    /// Handles a key press.
     pub(crate) fn press(&mut self, key: KeyEvent) -> Wish {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return if key.code == KeyCode::Char('c') { Wish::Quit } else { Wish::Draw };
@@ -337,7 +337,7 @@ impl Model {
         }
     }
 
-    /// The way back: from a key to all keys, to the members, to the present, to all members.
+    /// Goes back one level: from a key to all keys, to the members, to the present, to all members.
     fn back(&mut self) {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
@@ -366,7 +366,7 @@ impl Model {
         self.chosen = rows.get(next).map(|row| row.member.id);
     }
 
-    /// Moves by a column, to the second that its mark is about, or by a second.
+    /// Moves by a column, to its worst second, or by a second.
     fn travel(&mut self, step: u64, is_forward: bool) {
         let (now, end) = (self.at.unwrap_or(self.end()), self.end());
         let first = end.saturating_sub(SPAN_S - 1);

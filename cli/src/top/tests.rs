@@ -19,7 +19,7 @@ fn id(n: usize) -> NodeId {
     NodeId::from_bytes([n as u8 + 1; 32])
 }
 
-/// The marks of 900 seconds: in sync, but for these ones, as seconds before the end.
+/// 900 seconds of health: in sync, except for these ranges of seconds before the end.
 fn marks(faults: &[(Mark, std::ops::Range<usize>)]) -> Vec<u8> {
     let mut marks = vec![Mark::IN_SYNC.byte(); 900];
     for (mark, ago) in faults {

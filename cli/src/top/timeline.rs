@@ -1,4 +1,4 @@
-//! The recorded states of the members, as `GET /v1/history` sends them, and what a strip and a list of outages need of them.
+//! The members' recorded health from `GET /v1/history`, and the incidents derived from it.
 
 use chinwag_api::{History, HistoryRows};
 use chinwag_base::{Mark, MarkKind, NodeId};
@@ -9,7 +9,7 @@ pub(super) const SPAN_S: u64 = 900;
 /// Outages of several members that begin and end within so many seconds are one incident.
 const SAME_S: u64 = 3;
 
-/// The marks of all recorded members. A second without a mark is blank.
+/// The health of all recorded members. A second without a sample is blank.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Timeline {
     rows_rev: u64,
@@ -33,7 +33,7 @@ pub(super) struct Incident {
 }
 
 impl Timeline {
-    /// Takes a reply. Everything that is older than [`SPAN_S`] is dropped.
+    /// Applies a reply, and drops samples older than [`SPAN_S`].
     pub(super) fn take(&mut self, history: History) {
         match history {
             History::Whole(whole) => {
@@ -41,7 +41,7 @@ impl Timeline {
                     whole.members.iter().enumerate().map(|(row, member)| (member.id, row)).collect();
                 self.names = whole.members.into_iter().map(|member| member.name).collect();
                 (self.rows_rev, self.seconds, self.minutes) = (whole.rows_rev, whole.seconds, whole.minutes);
-                // Each row has a mark for each second, so that a row can be found by its index.
+                // Each row has a sample for each second, so that a row can be found by its index.
                 self.seconds.rows.resize_with(self.names.len(), Default::default);
             }
             History::Since(since) => {
@@ -61,7 +61,7 @@ impl Timeline {
                 }
             }
         }
-        // A new process has no seconds from before its start. There the minutes tell more.
+        // A new process has no seconds from before its start. The minutes cover that time.
         let seconds = self.seconds.others.0.len();
         let is_blank =
             |at: &usize| self.seconds.rows.iter().all(|row| row.0.get(*at).is_none_or(|mark| *mark == 0));
@@ -92,8 +92,8 @@ impl Timeline {
         self.row_of.get(id).copied()
     }
 
-    /// The mark of a row in a second. Before the first second, which is lost with each process, it is that of the minute.
-    /// Without a row it is the worst of all members that have none.
+    /// The health of a row in a second. Before the first second, which is lost with each process, it is that of the
+    /// minute. Without a row it is the worst of all members that have none.
     pub(super) fn mark(&self, row: Option<usize>, second: u64) -> Mark {
         let of = |rows: &HistoryRows, at: u64| {
             let bytes = match row {
@@ -112,7 +112,7 @@ impl Timeline {
         found.unwrap_or_default()
     }
 
-    /// The worst mark of a row from `from` to before `until`.
+    /// The worst health of a row from `from` to before `until`.
     pub(super) fn worst(&self, row: Option<usize>, from: u64, until: u64) -> Mark {
         (from..until).map(|second| self.mark(row, second)).max().unwrap_or_default()
     }
@@ -165,7 +165,7 @@ impl Timeline {
             MarkKind::Blank | MarkKind::Indirect | MarkKind::InSync => None,
         };
         let mut found: Vec<Incident> = Vec::new();
-        // The class of the last mark, and the second after it.
+        // The class of the last sample, and the second after it.
         let (mut last, mut until) = (None, 0);
         for second in now.saturating_sub(SPAN_S - 1)..=now {
             let kind = self.mark(Some(row), second).kind();

@@ -1,4 +1,4 @@
-//! Connections of browsers: how many, and for how long one may stand still.
+//! The accept loop, with limits on the number and the idle time of connections.
 
 use axum::Router;
 use hyper::server::conn::http1;
@@ -12,9 +12,9 @@ use tokio_io_timeout::TimeoutStream;
 
 /// Open connections; further ones wait. A browser opens six for all its tabs.
 const CONNECTIONS_MAX: usize = 64;
-/// How long a browser may take for a header, or send nothing; browsers reconnect by themselves.
+/// The timeout for a header and for an idle connection. Browsers reconnect by themselves.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a browser may leave an answer unread.
+/// The timeout for a browser that doesn't read its response.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that one connection buffers in each direction.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -46,7 +46,7 @@ async fn converse(stream: TcpStream, router: Router) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_read_timeout(Some(RECEIVE_TIMEOUT));
     stream.set_write_timeout(Some(UNREAD_TIMEOUT));
-    // An error is a browser that went away; its next request says more than a message here could.
+    // An error means that the browser disconnected, which needs no message.
     let _ = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(RECEIVE_TIMEOUT)

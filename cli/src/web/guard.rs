@@ -1,4 +1,4 @@
-//! Which requests the server accepts.
+//! Origin and token checks for each request.
 //!
 //! Any website can make a browser send requests to `127.0.0.1`, and any user of this machine can connect to it. Against
 //! the first, `Host` must name this machine, so that a name whose address changes to `127.0.0.1` (DNS rebinding) is of no
@@ -21,7 +21,7 @@ impl Token {
         Token(rand::random())
     }
 
-    /// Compares in constant time: the time tells nothing about how much of a guess is right.
+    /// Compares in constant time, so timing doesn't leak a matching prefix.
     fn is(&self, guess: &str) -> bool {
         let token = self.to_string();
         let differ = token.bytes().zip(guess.bytes()).fold(0, |differ, (a, b)| differ | (a ^ b));

@@ -1,4 +1,4 @@
-//! The door: what it lets through, request by request, as it arrives over TCP.
+//! The web server's access checks and proxy, tested over TCP.
 
 use super::*;
 use chinwag_api::{Client, paths};

@@ -1,4 +1,4 @@
-//! A daemon that says what a test wants, over a true socket.
+//! A fake daemon for tests: scripted HTTP responses on a real Unix socket.
 
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 
-/// What the fake daemon was asked.
+/// A request that the fake daemon received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
     /// `GET` or `POST`.
@@ -19,18 +19,18 @@ pub struct Asked {
     pub bytes: Vec<u8>,
 }
 
-/// What it says.
+/// A scripted response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Says {
     /// A reply with this status and body.
     Reply(u16, String),
-    /// A reply of these bytes, which are no JSON.
+    /// A reply with this binary body.
     Bytes(Vec<u8>),
-    /// These bytes as a stream of server-sent events, and then it goes away.
+    /// This text as server-sent events, after which the connection closes.
     Stream(String),
-    /// These raw bytes, and then it goes away.
+    /// These bytes without HTTP framing, after which the connection closes.
     Raw(Vec<u8>),
-    /// Nothing, for as long as the client likes.
+    /// No response until the client disconnects.
     Silence,
 }
 
@@ -61,7 +61,7 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// Listens on `socket` and answers each request with what `says` makes of it.
+    /// Listens on `socket`, and responds to each request with the result of `respond`.
     ///
     /// # Panics
     /// If the socket cannot be listened on.
@@ -78,12 +78,12 @@ impl Fake {
         Fake { socket: socket.to_owned(), asked, task }
     }
 
-    /// Where it listens.
+    /// The path of the socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// What it was asked, in order.
+    /// The received requests, in order.
     pub fn asked(&self) -> Vec<Asked> {
         self.asked.lock().map(|asked| asked.clone()).unwrap_or_default()
     }
@@ -136,7 +136,7 @@ async fn read(stream: &mut UnixStream) -> Option<Asked> {
     }
 }
 
-/// The request, once all of it is there.
+/// Parses a request; `None` while it is incomplete.
 fn whole(bytes: &[u8]) -> Option<Asked> {
     const END_OF_HEAD: &[u8] = b"\r\n\r\n";
     let at = bytes.windows(END_OF_HEAD.len()).position(|w| w == END_OF_HEAD)?;

@@ -11,13 +11,13 @@ use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::JoinSet;
 
-/// Adds the rest of `reader`, with `query` for each of its blobs, and calls `progress` with the number of bytes that are held so far.
+/// Adds the rest of `reader`, with `query` for each of its blobs, and calls `progress` with the number of bytes stored so
+/// far.
 ///
 /// The file ends where a read first finds its end. What another process appends after that is not part of it.
 ///
 /// # Errors
-/// If it cannot be read, or a blob is refused for good. Chunks that are held then stay until they expire; a second attempt
-/// reuses them.
+/// If the file can't be read, or a blob is refused. Stored chunks stay until they expire; a second attempt reuses them.
 pub async fn add(
     client: &Client,
     reader: &mut (impl AsyncRead + Unpin),
@@ -52,11 +52,11 @@ async fn next_chunk(reader: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Fa
     Ok(chunk)
 }
 
-/// A transfer in progress.
+/// An upload in progress.
 pub(super) struct Adding<'a, P> {
     client: &'a Client,
     query: DhtBlobQuery,
-    /// Each returns its bytes of the file, and when they expire.
+    /// Running puts. Each returns its number of file bytes, and the blob's expiry.
     puts: JoinSet<Result<(u64, Option<u64>), Failure>>,
     /// For each height, the children that are in no manifest yet.
     levels: Vec<Vec<Child>>,
@@ -149,7 +149,7 @@ impl<'a, P: FnMut(u64)> Adding<'a, P> {
             self.append(height + 1, below).await?;
             height += 1;
         }
-        // The root goes last: a file that can be found is complete.
+        // The root is stored last, so a file that can be found is complete.
         while !self.puts.is_empty() {
             self.one_is_held().await?;
         }

@@ -63,7 +63,7 @@ pub async fn cat(
     Ok(got)
 }
 
-/// A walk through a file's tree, chunk by chunk: for each height, the remaining children.
+/// A depth-first iterator over a file's chunks. It holds the remaining children at each height.
 pub(super) struct Walk<'a> {
     client: &'a Client,
     timeout_ms: Option<u64>,

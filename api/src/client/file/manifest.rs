@@ -1,4 +1,4 @@
-//! What a manifest says, and how.
+//! The encoding of manifests.
 //!
 //! A manifest is a blob: the line [`MAGIC`], and then, encoded by [`chinwag_base::codec`] (bincode's standard form:
 //! integers of variable length, least significant byte first):
@@ -6,7 +6,7 @@
 //! | field | type | |
 //! |---|---|---|
 //! | `height` | `u8` | 0: its children are chunks; else manifests whose height is one less |
-//! | `len` | `u64` | bytes of all that is below it |
+//! | `len` | `u64` | file bytes below it |
 //! | `children` | list of (32 bytes, `u64`) | of each child the SHA-256 of its blob, and the bytes below it |
 //!
 //! It is strict. All children but the last are full, which is [`CHUNK_BYTES`] for a chunk and [`CHILDREN_MAX`] times as much
@@ -27,16 +27,16 @@ pub const CHILDREN_MAX: usize = 4_096;
 /// The greatest height: files of all lengths that a `u64` counts.
 pub const HEIGHT_MAX: u8 = 3;
 
-/// What is below one child.
+/// A reference to a chunk or to a lower manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Child {
-    /// The name of its blob.
+    /// The hash of the child's blob.
     pub hash: BlobHash,
     /// Bytes of the file below it.
     pub len: u64,
 }
 
-/// A node of a file's tree. It is legal: see the module.
+/// A node of a file's tree. It always satisfies the rules in the module's docs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     height: u8,
@@ -44,21 +44,21 @@ pub struct Manifest {
     children: Vec<Child>,
 }
 
-/// Why a blob is no manifest.
+/// The reason why a blob is not a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// It does not begin as one.
+    /// The blob doesn't begin with [`MAGIC`].
     #[error("it does not begin with the line of a manifest")]
     Magic,
-    /// It does not decode.
+    /// The body doesn't decode.
     #[error(transparent)]
     Encoding(#[from] codec::DecodeError),
-    /// It is not the manifest that any file has.
+    /// The body is not canonical.
     #[error("{0}")]
     Shape(&'static str),
 }
 
-/// The most that can be below a child of a manifest of this height.
+/// The number of file bytes below a full child of a manifest of this height.
 pub fn full(height: u8) -> u64 {
     (0..height).fold(CHUNK_BYTES as u64, |bytes, _| bytes.saturating_mul(CHILDREN_MAX as u64))
 }
@@ -67,7 +67,7 @@ impl Manifest {
     /// The manifest of these children.
     ///
     /// # Errors
-    /// [`ManifestError::Shape`] if no file has it.
+    /// [`ManifestError::Shape`] if the children violate the canonical form.
     pub fn new(height: u8, children: Vec<Child>) -> Result<Self, ManifestError> {
         let len = children.iter().try_fold(0u64, |sum, child| sum.checked_add(child.len));
         let len = len.ok_or(ManifestError::Shape("it is longer than any file"))?;
@@ -90,7 +90,7 @@ impl Manifest {
         Ok(Manifest { height, len, children })
     }
 
-    /// The blob.
+    /// Encodes the manifest as a blob.
     pub fn to_blob(&self) -> Vec<u8> {
         [MAGIC, &codec::encode(self)].concat()
     }
@@ -98,7 +98,7 @@ impl Manifest {
     /// Reads a blob.
     ///
     /// # Errors
-    /// [`ManifestError`]: it is some other blob then.
+    /// [`ManifestError`] if the blob is not a canonical manifest.
     pub fn from_blob(blob: &[u8]) -> Result<Self, ManifestError> {
         let body = blob.strip_prefix(MAGIC).ok_or(ManifestError::Magic)?;
         let Manifest { height, len, children } = codec::decode::<RECORD_BYTES_MAX, _>(body)?;
@@ -113,7 +113,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// How many manifests are below it on the way to a chunk.
+    /// The number of levels of manifests below this one.
     pub fn height(&self) -> u8 {
         self.height
     }
@@ -194,7 +194,7 @@ mod tests {
         fn any_blob_is_a_manifest_or_is_not(bytes: Vec<u8>) {
             let blob = [MAGIC, &bytes].concat();
             if let Ok(manifest) = Manifest::from_blob(&blob) {
-                // One file, one manifest: what decodes is what would have been written.
+                // The encoding is canonical.
                 prop_assert_eq!(manifest.to_blob(), blob);
             }
         }

@@ -1,4 +1,4 @@
-//! Files through a daemon that keeps blobs in a map.
+//! Files against a fake daemon that keeps blobs in a map.
 
 use super::add::Adding;
 use super::cat::Walk;

@@ -1,4 +1,4 @@
-//! What `import` and `restore` share: reading a file of keys, and the writes that bring a key back.
+//! Code that `import` and `restore` share: reading an export, and planning the writes that restore a key.
 
 mod file;
 mod omitted;

@@ -6,7 +6,7 @@ use chinwag_api::Exit;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why a value is skipped.
+/// The reason why a value is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reason {

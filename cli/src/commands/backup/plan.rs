@@ -10,7 +10,7 @@ use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_
 use std::collections::BTreeMap;
 use std::ops::Add;
 
-/// How to bring one key back.
+/// The writes that restore one key.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// The operations, in order. Each fits a batch.
@@ -221,7 +221,7 @@ fn flatten(content: &Content, field: &[String], term: Term, values: &mut Values)
     }
 }
 
-/// The room that operations take in a request, about.
+/// The approximate size of operations in a request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Weight {
     /// Each element of a set counts.
@@ -230,7 +230,8 @@ pub(crate) struct Weight {
 }
 
 impl Weight {
-    /// Writes in one batch. A request takes four times as many, which leaves room for the deletions of existing values.
+    /// Writes in one batch. A request takes four times as many, which leaves capacity for the deletions of existing
+    /// values.
     pub(crate) const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
     /// Bytes of keys and values in one batch: JSON can make them six times as long, which still fits a request.
     const BATCH_BYTES: usize = 1024 * 1024;

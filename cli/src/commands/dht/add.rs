@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Keep a file of any size, and print its hash
+/// Store a file of any size, and print its hash
 ///
 /// The file is cut into chunks, which are spread over the members. The same bytes always have the same hash. To keep a
 /// file for longer, add it again. A file that is growing is added up to its length at the start.

@@ -147,7 +147,7 @@ struct Data<'a> {
     out: &'a mut Output,
     /// `None` if the exact bytes are written.
     escaper: Option<Escaper>,
-    /// Why a write has failed.
+    /// The error of the last write.
     error: Option<io::ErrorKind>,
 }
 

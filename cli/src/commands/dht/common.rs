@@ -28,7 +28,7 @@ pub(super) fn or_find(failure: Failure, key: &str) -> Failure {
     or_try(failure, &format!("chinwag dht find {key} --trace"))
 }
 
-/// How long a record is kept; for ever without a time.
+/// The ttl of a record; `None` if it never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Expires(Option<Duration>);
 

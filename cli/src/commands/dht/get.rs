@@ -7,7 +7,7 @@ use crate::exit::End;
 use chinwag_api::{Content, DhtCellQuery, Exit};
 use std::time::Duration;
 
-/// Show what a key of the DHT holds
+/// Show the value of a DHT key
 ///
 /// A value in a pipe or a file is its exact bytes, as with `chinwag get`.
 #[derive(Debug, clap::Args)]

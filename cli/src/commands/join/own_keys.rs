@@ -1,8 +1,8 @@
 //! The keys that a daemon holds before it joins an overlay.
 //!
-//! Whether the overlay has other values for them is known only after the join. So they are saved to a file, the daemon joins
-//! without them, and they are compared and brought in as ordinary writes. A key that has another value in the overlay stays in
-//! the file: to replace what all members hold is a decision of its own.
+//! Whether the overlay has other values for them is known only after the join. So they are saved to a file, the daemon
+//! joins without them, and they are compared and brought in as ordinary writes. A key that has another value in the
+//! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
 use crate::commands::backup::Reason;
 use crate::commands::export;
@@ -26,12 +26,12 @@ pub(super) struct OwnKeys {
     is_merged: bool,
 }
 
-/// What became of them.
+/// The outcome for the daemon's own keys.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Settled {
-    /// How many the overlay has now, with the same value.
+    /// The number of keys that the overlay now has with the same value.
     brought: u64,
-    /// Those that stay in the file.
+    /// The keys that stay in the file.
     left_behind: Vec<String>,
     /// The file, if any were left behind.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,7 +40,7 @@ pub(super) struct Settled {
     why: Why,
 }
 
-/// Why keys stay in the file.
+/// The reason why keys stay in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Why {
     #[default]
@@ -75,7 +75,7 @@ impl OwnKeys {
         failure.because(format!("a copy of this daemon's own keys is in {}", self.file.display()))
     }
 
-    /// Brings the keys into the overlay that are to be brought, and leaves the others in the file.
+    /// Imports the keys if they are to be merged, and leaves the others in the file.
     pub(super) async fn settle(self, client: &Client, is_in_step: bool) -> Result<Settled, Failure> {
         if !self.is_merged || !is_in_step {
             let why = if self.is_merged { Why::NotInStep } else { Why::AsAsked };
@@ -98,7 +98,7 @@ impl OwnKeys {
         import.flush().await.map_err(saved)?;
         // Another member can write a key between the comparison and the import.
         differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
-        // Ephemeral values have ended with the process life that wrote them.
+        // Ephemeral values have ended with the generation that wrote them.
         let is_incomplete = |cell: &&Cell| {
             [Reason::Concurrent, Reason::TooLarge]
                 .iter()
@@ -138,7 +138,7 @@ impl Settled {
     }
 }
 
-/// Whether to bring the keys along. Only a person at a terminal is asked.
+/// Asks whether to merge the keys; an error without a terminal.
 fn ask(context: &mut Context, keys: &[String], overlay: &str) -> Result<bool, End> {
     let count = text::count(keys.len() as u64, "key");
     if context.out.is_json() || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {

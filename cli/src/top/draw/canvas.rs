@@ -1,4 +1,4 @@
-//! Text in its place: nothing that is drawn can leave its line, whatever it contains.
+//! Clipped drawing: no text can leave its area, whatever it contains.
 
 use chinwag_base::{MarkKind, mark};
 use ratatui::buffer::Buffer;
@@ -59,7 +59,7 @@ impl Palette {
         if kind == MarkKind::Indirect { style.add_modifier(Modifier::DIM) } else { style }
     }
 
-    /// Marks as a strip.
+    /// Renders health samples as a strip.
     pub(crate) fn strip(self, marks: impl IntoIterator<Item = MarkKind>) -> Vec<Span<'static>> {
         let mut spans: Vec<(MarkKind, String)> = Vec::new();
         for kind in marks {
@@ -102,7 +102,7 @@ impl<'a> Pen<'a> {
         self.draw(x, y, width, text.into());
     }
 
-    /// The same, ending at the right edge of its place.
+    /// Like [`Self::put`], aligned right.
     pub(crate) fn put_right<'t>(&mut self, x: usize, y: usize, width: usize, text: impl Into<Line<'t>>) {
         self.draw(x, y, width, text.into().alignment(Alignment::Right));
     }

@@ -150,7 +150,7 @@ fn key(pen: &mut Pen<'_>, model: &Model, cell: &Cell, first: usize, last: usize)
     }
 }
 
-/// The connectivity as a matrix: a row listens, a column speaks.
+/// The connectivity as a matrix: a row is the receiver, a column the sender.
 pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
     let asked = "Calling all members…";
     let Some(Detail::Reach(reach)) = answer(pen, model, first, asked) else { return };
@@ -213,7 +213,7 @@ pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize)
     }
 }
 
-/// The keys, and what each mark means.
+/// The key bindings, and the legend of the strip.
 pub(super) fn help(pen: &mut Pen<'_>, first: usize, last: usize) {
     const KEYS: [(&str, &str); 11] = [
         ("↑ ↓", "choose a member or a key"),

@@ -1,4 +1,4 @@
-//! The frames: a sentence that would do alone, then the members, then lists where there is room.
+//! Draws a frame: the summary, then the members, then the lists that fit.
 
 mod canvas;
 mod details;
@@ -11,7 +11,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
 
-/// Frames that are lower have no time for a bar and for keys.
+/// Frames with fewer lines omit the title bar and the key hints.
 const LOW: usize = 8;
 
 /// Draws the screen. The return value is the seconds that one column of the strip covers.

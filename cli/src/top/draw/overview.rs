@@ -1,4 +1,4 @@
-//! The first screen: the verdict, a row for each member, what happened, and the latest writes.
+//! The first screen: the summary, a row for each member, the incidents, and the latest writes.
 
 use super::canvas::{BOLD, FAINT, Pen, cut, sentence};
 use crate::render::text::{UNKNOWN, count, list, thousands};
@@ -48,7 +48,7 @@ impl Columns {
             MIDDLE.. => (rest - GAP) * 3 / 7,
             _ => 0,
         };
-        // More columns than seconds say nothing more.
+        // A column covers at least one second.
         let short = short.min(60);
         let long = rest.saturating_sub(if short > 0 { short + GAP } else { 0 }).min(SPAN_S as usize);
         Columns { name, long, short, state, heard, more }
@@ -72,7 +72,7 @@ impl Columns {
 }
 
 /// A strip: `columns` columns of `step` seconds each. The last one ends at or after the last second. Columns begin at
-/// multiples of `step`, so that their marks stay while time passes.
+/// multiples of `step`, so that they don't change as time passes.
 #[derive(Clone, Copy)]
 struct Scale {
     columns: u64,
@@ -238,7 +238,7 @@ fn axis(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, long: Sca
     let mark = model.at.and_then(|at| Some((long.column(at)?, at)));
     match mark {
         Some((column, at)) => {
-            // The time stands beside the arrow where there is room.
+            // The time stands beside the arrow if it fits.
             let time = model.clock(at, "%H:%M:%S");
             let is_left = column + 1 + time.len() <= columns.long;
             let (x, text) = if is_left {
@@ -262,7 +262,7 @@ fn axis(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, long: Sca
 }
 
 fn lists(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
-    // A heading alone says nothing.
+    // Don't draw a heading without rows.
     if last < first + 2 {
         return;
     }
@@ -359,7 +359,7 @@ fn change(write: &LatestWrite) -> Vec<Span<'static>> {
     vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]
 }
 
-/// How many members have a write, or which one lacks it.
+/// The number of members that have a write, or the one that lacks it.
 fn spread(write: &LatestWrite) -> String {
     match (&write.lacked_by[..], write.after_ms) {
         (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),
@@ -369,7 +369,7 @@ fn spread(write: &LatestWrite) -> String {
     }
 }
 
-/// The worst mark of all time that a member's strip shows.
+/// Draws one member's strip at the full width.
 pub(super) fn strip(pen: &mut Pen<'_>, y: usize, model: &Model, recorded: Option<usize>) {
     let scale = Scale::new(SPAN_S, pen.width().min(SPAN_S as usize), model.end());
     let marks = if recorded.is_some() { scale.marks(model, &[recorded]) } else { vec![Mark::BLANK.kind()] };

@@ -1,4 +1,4 @@
-// The live view of an overlay, as one of its members sees it: what is asked, how often, and which screen is drawn.
+// The live view of an overlay, as one of its members sees it: polling, routing and drawing.
 import { h, morph } from "./draw.js";
 import { History } from "./history.js";
 import { keys } from "./keys.js";
@@ -10,9 +10,9 @@ import { ask, MEMBERS_MS, NoAnswer, takeToken } from "./server.js";
 import { brief } from "./text.js";
 import { opening } from "./view.js";
 
-/** How often the page asks. */
+/** The polling interval. */
 const EVERY_MS = 1000;
-/** How long it waits after the first, the second and every further failure. */
+/** The back-off after the first, the second and every further failure. */
 const RETRY_MS = [1000, 2000, 5000];
 
 /**
@@ -22,14 +22,14 @@ const RETRY_MS = [1000, 2000, 5000];
 const SCREENS = { "": now, member, keys, reach, lab };
 const TABS = { "": "Now", keys: "Keys", reach: "Connectivity", lab: "Lab" };
 
-/** What all screens share. */
+/** The state that all screens share. */
 const page = {
   /** The member of a lab that is asked, or null for the daemon that the command shows. */
   observer: null,
   /** The latest replies by name, each with its `path` and the time of its arrival. */
   replies: {},
   history: null,
-  /** Why the last request had no answer. */
+  /** The reason why the last request failed. */
   failure: null,
   reason: "",
   /** When the last answer arrived. */
@@ -42,7 +42,7 @@ const page = {
   width: 600,
   last: 200,
   wide: 1136,
-  /** What follows the screen in the address: a member, or a key. */
+  /** The route's argument: a member or a key. */
   argument: null,
   /** The text in the filter of the keys. */
   filter: "",
@@ -81,7 +81,7 @@ const page = {
     this.set({ at: t == null || t >= this.history[this.span].last(this.until) ? null : t });
   },
 
-  /** Reads what other members contribute to, which may take seconds. */
+  /** Sends a request that involves other members, and may take seconds. */
   async call(name, path) {
     if (calls.has(name)) return;
     calls.add(name);
@@ -133,7 +133,7 @@ let timer;
 let turn = 0;
 let failures = 0;
 
-/** Asks for what the screen shows, draws it, and does the same a second later. A hidden page asks nothing. */
+/** Fetches the screen's data, draws it, and repeats a second later. A hidden page doesn't poll. */
 async function refresh() {
   clearTimeout(timer);
   if (document.hidden) return;
@@ -155,7 +155,7 @@ async function refresh() {
     Object.assign(page.replies, replies);
     failures = 0;
     page.failure = null;
-    // What the first replies say can make another one necessary.
+    // The first replies can require another request.
     const isWhole = ([name, path]) => name === "history" || page.replies[name]?.path === path;
     wait = Object.entries(reads(page)).every(isWhole) ? EVERY_MS - (performance.now() - began) : 0;
   } catch (error) {

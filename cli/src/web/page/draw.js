@@ -99,7 +99,7 @@ export const rich = (text) => text.split("`").map((part, n) => (n % 2 ? h("code"
 export const time = (ms, format = clock) =>
   h("time", { datetime: new Date(ms).toISOString(), title: utc(ms) }, format(ms));
 
-/** The verdict of a screen. Only the heading is announced when it changes. */
+/** The heading and the detail line of a screen. Only the heading is announced when it changes. */
 export const head = (heading, line, back) => [
   back && h("a.back", { href: back.href }, `← ${back.words}`),
   h("h1", { key: "heading", "aria-live": "polite" }, heading),

@@ -57,7 +57,7 @@ class Series {
     return Math.floor((until - 1) / this.step) * this.step;
   }
 
-  /** Which step a time belongs to. It may be outside of the series, where every row has `undefined`. */
+  /** The index of the step that contains a time. It may be outside the series, where every row has `undefined`. */
   index(t) {
     return Math.floor((t - this.from) / this.step);
   }
@@ -78,7 +78,7 @@ class Series {
   }
 }
 
-/** What `GET /v1/history` has returned so far. */
+/** The accumulated replies of `GET /v1/history`. */
 export class History {
   constructor(whole, me) {
     this.name = whole.name;
@@ -153,14 +153,14 @@ export function runs(series, row, from, until, steps = 1) {
 const FAULTS = ["stopped", "silent", "suspect", "down"];
 /** The only fault that the observer sees of itself: it did not run. */
 const OWN_FAULTS = ["blank"];
-/** A shorter lag than this many steps is a burst of writes, not news. */
+/** A shorter lag than this many steps is a burst of writes, not a fault. */
 const BEHIND_MIN = 3;
 /** Faults that begin and end within as many steps of each other have one cause. */
 const TOGETHER = 4;
 const severity = (kind) => STATES.findIndex((state) => state.kind === kind);
 
 /**
- * The faults of a row between two times: `{kind, t, end}`. A suspicion that became a death is one fault, with the worse of
+ * The faults of a row between two times: `{kind, t, end}`. A suspicion followed by down is one fault, with the worse of
  * the two kinds.
  */
 export function faults(series, row, from, until) {

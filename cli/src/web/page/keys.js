@@ -9,12 +9,12 @@ const READ_MS = 10_000;
 const TRACE_MS = 5_000;
 /** Elements, or fields, that are drawn. */
 const PARTS_MAX = 200;
-/** A value of more characters has no room in the heading. */
+/** A value of more characters does not fit in the heading. */
 const SHORT = 40;
 
 const isSplit = (cell) => cell.siblings?.length > 1;
 
-/** What a cell holds, in a few words. */
+/** A cell's content in a few words. */
 const SUMMARY = {
   register: (cell) =>
     isSplit(cell) ? `${cell.siblings.length === 2 ? "two" : cell.siblings.length} values` : brief(value(cell), 200),
@@ -93,7 +93,7 @@ const leaves = (fields, above = "") =>
     inside.kind === "map" ? leaves(inside.fields, `${above}${name}/`) : [[above + name, inside]],
   );
 
-/** The content of a cell, as far as the heading has no room for it. */
+/** The content of a cell that does not fit in the heading. */
 function content(cell) {
   const box = (...inside) => h("div.value", inside);
   switch (cell.kind) {

@@ -5,7 +5,7 @@ import { lists, reads } from "./now.js";
 import { strip } from "./strip.js";
 import { opening, overview } from "./view.js";
 
-/** How often the page asks for the state of the processes. They change by its buttons, or by a signal from a terminal. */
+/** The polling interval for the processes. They change by the page's buttons, or by a signal from a terminal. */
 const LAB_MS = 3000;
 
 const button = (page, words, path, { body, disabled } = {}) =>

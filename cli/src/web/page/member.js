@@ -39,7 +39,7 @@ const CLUE = {
   stopped: () => "stopped",
 };
 
-/** Clues, newest first. What several members found out about one ping is one line. */
+/** Evidence, newest first. The results of several indirect probes of one ping are merged. */
 function evidence(clues, asked, until) {
   const out = [];
   for (const clue of clues.toReversed()) {

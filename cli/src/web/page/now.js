@@ -10,7 +10,7 @@ const LINES = 8;
 /** Writes that the daemon keeps. */
 const WRITES_KEPT = 256;
 
-/** What a fault is called, for one member or several, while it lasts and later. */
+/** Describes a fault of one or several members, in the present or the past tense. */
 function story({ names: all, kind }, open) {
   const [is, has, was] = all.length === 1 ? ["is", "has", "was"] : ["are", "have", "were"];
   if (kind === "blank") return `${names(all)} did not run`;
@@ -18,7 +18,7 @@ function story({ names: all, kind }, open) {
   return `${names(all)} ${open ? is : was} ${state(kind).words}`;
 }
 
-/** What happened until the shown moment, with how long it lasted. */
+/** The faults until the shown moment, with their durations. */
 function happened(page, members) {
   const { series, from, until } = frame(page);
   const end = Math.min(page.at == null ? Infinity : page.at + series.step, series.end + series.step);
@@ -50,7 +50,7 @@ const CHANGES = {
   del: () => "deleted",
 };
 
-/** How many members have a write, or which are without it. */
+/** The number of members that have a write, or those that lack it. */
 function spread({ at_unix_ms, on, of, after_ms, lacked_by }, now) {
   if (after_ms != null) return `on ${on} of ${of} after ${duration(after_ms)}`;
   // It is on its way for a moment.
@@ -89,14 +89,14 @@ function latest(page) {
   return h("ul.list.writes", writes.map(line));
 }
 
-/** What the strip and the two lists are made of. */
+/** The requests for the strip and the two lists. */
 export function reads({ history, replies, at }) {
   const writes = `/v1/writes?limit=${at == null ? LINES : WRITES_KEPT}`;
   const isKept = at != null && replies.writes?.path === writes;
   return { history: `/v1/history${History.query(history)}`, members: "/v1/members", ...(!isKept && { writes }) };
 }
 
-/** What happened, and the latest writes. */
+/** The lists of faults and of the latest writes. */
 export const lists = (page, members) =>
   h(
     "div.two",

@@ -45,7 +45,7 @@ function details(reach, deaf) {
   return line.join(" ");
 }
 
-/** A row listens, a column speaks. */
+/** The connectivity matrix: a row is the receiver, a column the sender. */
 function matrix(reach, deaf) {
   const [silent, down] = [reach.missing, reach.down].map((members) => new Set(members.map((member) => member.name)));
   const unheard = new Set(deaf.map((pair) => pair.join(" ")));

@@ -5,7 +5,7 @@ const ANSWER_MS = 2800;
 /** Time for an answer that other members contribute to. */
 export const MEMBERS_MS = 7000;
 
-/** Why there is no answer: "web" (its server is gone), "token" (it refuses the page) or "daemon", with its message. */
+/** A failed request: "web" (server unreachable), "token" (token refused) or "daemon", with its message. */
 export class NoAnswer extends Error {
   constructor(failure, message = "") {
     super(message);

@@ -19,7 +19,7 @@ const SPANS = {
   minutes: { longs: [3600, 21600, 86400], marks: [600, 3600, 10800, 21600, 43200], words: "24 hours" },
 };
 
-/** What the strip shows: a series of the history, `from` a time `until` another, which is exclusive. */
+/** The strip's time range: a series of the history, `from` one time `until` another, which is exclusive. */
 export function frame({ history, span, until }) {
   const series = history[span];
   // A daemon that has just started has little to show.
@@ -127,7 +127,7 @@ export function axis(page, width, said) {
   );
 }
 
-/** Rows that are drawn, and how many are not. The worst come first where not all have room. */
+/** Rows that are drawn, and how many are not. The worst come first if not all fit. */
 function choose(page, rows, { series, from, until }) {
   if (rows.length <= ROWS_MAX) return [rows, 0];
   const isCalm = (row) => {
@@ -138,7 +138,7 @@ function choose(page, rows, { series, from, until }) {
   return [shown, rows.length - shown.length];
 }
 
-/** The table of members. `said` is the verdict; `actions` makes the buttons of a row, in place of its measurements. */
+/** The table of members. `heading` is the summary; `actions` makes the buttons of a row, in place of its measurements. */
 export function strip(page, members, said, actions) {
   const span = { ...frame(page), width: page.width };
   const lately = { series: page.history.seconds, from: page.until - LATELY, until: page.until, width: page.last };

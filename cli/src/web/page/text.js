@@ -31,13 +31,13 @@ const MINUTES = formatter({ timeStyle: "short" });
 /** A Unix time in the browser's zone: `02:44:11`. */
 export const clock = (ms) => SECONDS.format(ms);
 
-/** The same without seconds. */
+/** Like `clock`, without seconds. */
 export const minute = (ms) => MINUTES.format(ms);
 
-/** The same moment as the daemon's log has it: `2026-12-18 02:44:11 UTC`. */
+/** A Unix time as the daemon's log prints it: `2026-12-18 02:44:11 UTC`. */
 export const utc = (ms) => `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 
-/** A text that has room in a heading or a title. */
+/** Truncates a text for a heading or a title. */
 export const brief = (text, max = 60) => (text.length > max ? `${text.slice(0, max)}…` : text);
 
 /** A value or an element: text, or how many bytes it has. */

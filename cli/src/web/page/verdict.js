@@ -1,4 +1,4 @@
-// The verdict: one sentence on what matters most, and a line on the rest. `chinwag top` has the same sentences, and
+// The summary: one sentence on what matters most, and a line on the rest. `chinwag top` has the same sentences, and
 // verdicts.json has a view and its sentences for every case; the tests of both run it. Pure.
 import { stateOf } from "./history.js";
 import { count, list, thousands } from "./text.js";
@@ -12,9 +12,9 @@ const PRESENT = { is: "is", are: "are", agree: "agree", can: "can", cannot: "can
 const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "couldn't" };
 
 /**
- * The verdict on a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
- * observer, its `members` (`{name, self, mark, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web" or
- * "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming`, `keys` and
+ * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
+ * observer, its `members` (`{name, self, mark, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
+ * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming`, `keys` and
  * `only_here`.
  */
 export function verdict(view) {
@@ -64,7 +64,7 @@ function past(view) {
   return say(`At ${view.at} ${heading}`, line, agreed);
 }
 
-/** The members of a view, by what their marks say. */
+/** The members of a view, grouped by health. */
 class Sight {
   constructor(view, tense) {
     // The observer runs, since it answers.
@@ -120,7 +120,7 @@ class Sight {
   /** All members answer, and some lack writes. */
   differing() {
     const details = this.details();
-    // It takes two to agree.
+    // One member alone isn't reported as agreeing.
     if (this.agreed <= 1) return say(details[0], details.slice(1).join(" "));
     return say(`${this.agreed} of ${this.all} members ${this.tense.agree}.`, details.join(" "));
   }

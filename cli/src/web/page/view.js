@@ -1,4 +1,4 @@
-// What the replies say about the shown moment: the members, and the verdict on them.
+// The members at the shown moment, and their summary.
 import { h, head } from "./draw.js";
 import { stateOf } from "./history.js";
 import { clock, count, list } from "./text.js";
@@ -9,7 +9,7 @@ const NAMES_MAX = 3;
 
 export const names = (all) => (all.length > NAMES_MAX ? count(all.length, "member") : list(all));
 
-/** The mark of a member now: its state by the member list, which is newer, with the detail of the last complete second. */
+/** The health of a member now: its state by the member list, which is newer, with the detail of the last complete second. */
 export function markNow(member, recorded) {
   const byState = { stopped: 0x10, suspect: 0x50, down: 0x60 }[member.state];
   const isDetail = byState ? stateOf(recorded).kind === stateOf(byState).kind : recorded >= 0x20 && recorded < 0x50;
@@ -27,7 +27,7 @@ function membersAt({ history, at }, members) {
   });
 }
 
-/** What the verdict is about. */
+/** The input of the summary. */
 function viewOf(page, members) {
   const [status, reply] = [page.reply("status"), page.reply("members")];
   return {
@@ -47,7 +47,7 @@ function viewOf(page, members) {
 export const command = (page, words) =>
   `chinwag ${page.reply("lab") && page.history ? `-n ${page.history.name} ` : ""}${words}`;
 
-/** The verdict, with commands that fit a lab. */
+/** The summary, with commands that fit a lab. */
 function say(page, view) {
   const said = verdict(view);
   if (view.failure === "web" && page.reply("lab"))
@@ -55,7 +55,7 @@ function say(page, view) {
   return { ...said, line: said.line.replace("chinwag doctor", command(page, "doctor")) };
 }
 
-/** The members, and the verdict on them. Null before the first answer. */
+/** The members and their summary. Null before the first reply. */
 export function overview(page) {
   const reply = page.reply("members");
   if (!page.history || !reply || !page.reply("status")) return null;

@@ -61,7 +61,7 @@ impl Destination {
     /// Puts the bytes at the path, durably.
     ///
     /// # Errors
-    /// The system's. An existing file may be incomplete then.
+    /// I/O errors. An existing file may be incomplete then.
     pub(super) fn finish(mut self) -> io::Result<()> {
         match &self.ending {
             Ending::Direct => Ok(()),
