@@ -30,8 +30,8 @@ async fn main() -> Outcome<()> {
     match std::env::args().nth(1).as_deref() {
         Some("--demo") => demo().await,
         name => {
-            let (who, client) = daemon(name)?;
-            talk(&who, &client).await
+            let (name, client) = daemon(name)?;
+            talk(&name, &client).await
         }
     }
 }
@@ -48,14 +48,14 @@ fn daemon(name: Option<&str>) -> Outcome<(String, Client)> {
 }
 
 /// Sends typed lines and shows received messages, until standard input ends.
-async fn talk(who: &str, client: &Client) -> Outcome<()> {
+async fn talk(name: &str, client: &Client) -> Outcome<()> {
     // Watch before reading: a message sent in between is shown twice instead of being missed.
     let mut watch = client.watch(Some(ROOM)).await?;
     for message in history(client).await? {
-        println!("{}", shown(&message));
+        println!("{}", display(&message));
     }
     if stdin().is_terminal() {
-        println!("(you are {who}; type and press return, end with Ctrl-D)");
+        println!("(you are {name}; type and press return, end with Ctrl-D)");
     }
     // A thread, because a read from standard input can't be cancelled.
     let (typed, mut lines) = mpsc::channel(16);
@@ -70,12 +70,12 @@ async fn talk(who: &str, client: &Client) -> Outcome<()> {
         tokio::select! {
             line = lines.recv() => match line {
                 Some(line) if line.trim().is_empty() => {}
-                Some(line) => say(client, who, &line).await?,
+                Some(line) => send(client, name, &line).await?,
                 None => return Ok(()),
             },
-            told = watch.next() => {
-                if let Some(message) = added(told?) {
-                    println!("{}", shown(&message));
+            item = watch.next() => {
+                if let Some(message) = added(item?) {
+                    println!("{}", display(&message));
                 }
             }
         }
@@ -83,9 +83,9 @@ async fn talk(who: &str, client: &Client) -> Outcome<()> {
 }
 
 /// Adds a message to the room.
-async fn say(client: &Client, who: &str, text: &str) -> Outcome<()> {
+async fn send(client: &Client, name: &str, text: &str) -> Outcome<()> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-    let message = format!("{now_ms} {who}: {text}");
+    let message = format!("{now_ms} {name}: {text}");
     let add = WriteOp::Add { key: ROOM.into(), elements: vec![message.as_str().into()] };
     client.write(&WriteRequest { ops: vec![add.into()], ..WriteRequest::default() }).await?;
     Ok(())
@@ -106,8 +106,8 @@ async fn history(client: &Client) -> Outcome<Vec<String>> {
 }
 
 /// The message added by a change.
-fn added(told: Watched) -> Option<String> {
-    match told {
+fn added(item: Watched) -> Option<String> {
+    match item {
         Watched::Change(change) => match change.what {
             What::Add { value } => value.as_text().map(str::to_owned),
             _ => None,
@@ -117,7 +117,7 @@ fn added(told: Watched) -> Option<String> {
 }
 
 /// A message without its time, and without control characters, which must not reach a terminal.
-fn shown(message: &str) -> String {
+fn display(message: &str) -> String {
     let text = message.split_once(' ').map_or(message, |(_, text)| text);
     text.chars().filter(|c| !c.is_control()).collect()
 }
@@ -130,15 +130,15 @@ async fn demo() -> Outcome<()> {
     let (adas, bobs) = (common::client(dir.path(), "ada"), common::client(dir.path(), "bob"));
     let mut watch = bobs.watch(Some(ROOM)).await?;
 
-    say(&adas, "ada", "is anybody here?").await?;
-    hear(&mut watch, 1).await?;
-    say(&bobs, "bob", "I am").await?;
-    hear(&mut watch, 1).await?;
+    send(&adas, "ada", "is anybody here?").await?;
+    receive(&mut watch, 1).await?;
+    send(&bobs, "bob", "I am").await?;
+    receive(&mut watch, 1).await?;
     println!("(both speak at once)");
-    let (a, b) = tokio::join!(say(&adas, "ada", "lunch?"), say(&bobs, "bob", "lunch?"));
+    let (a, b) = tokio::join!(send(&adas, "ada", "lunch?"), send(&bobs, "bob", "lunch?"));
     a?;
     b?;
-    hear(&mut watch, 2).await?;
+    receive(&mut watch, 2).await?;
 
     // Ada has the same four messages, regardless of their order of arrival.
     while history(&adas).await?.len() < 4 {
@@ -151,12 +151,12 @@ async fn demo() -> Outcome<()> {
 }
 
 /// Prints the next `messages` messages as they arrive.
-async fn hear(watch: &mut chinwag_api::client::Watch, messages: usize) -> Outcome<()> {
-    let mut heard = 0;
-    while heard < messages {
+async fn receive(watch: &mut chinwag_api::client::Watch, messages: usize) -> Outcome<()> {
+    let mut received = 0;
+    while received < messages {
         if let Some(message) = added(watch.next().await?) {
-            println!("{}", shown(&message));
-            heard += 1;
+            println!("{}", display(&message));
+            received += 1;
         }
     }
     Ok(())

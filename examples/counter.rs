@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Outcome<()> {
@@ -60,7 +60,7 @@ async fn main() -> Outcome<()> {
 async fn increment(member: &Handle, key: &Key, times: usize) -> Outcome<()> {
     for _ in 0..times {
         // Wait for this member only, because the other one may be away.
-        member.write(vec![Op::Increment { key: key.clone(), by: 1 }], Wait::Local, PATIENCE).await?;
+        member.write(vec![Op::Increment { key: key.clone(), by: 1 }], Wait::Local, TIMEOUT).await?;
     }
     Ok(())
 }
@@ -75,13 +75,13 @@ async fn count(member: &Handle, key: &Key) -> Outcome<i128> {
 
 /// Waits until both count `sum`, and checks that neither ever counts more.
 async fn agree(ada: &Handle, bob: &Handle, key: &Key, sum: i128) -> Outcome<()> {
-    let give_up = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let counts = (count(ada, key).await?, count(bob, key).await?);
         if counts == (sum, sum) {
             return Ok(());
         }
-        if counts.0 > sum || counts.1 > sum || Instant::now() > give_up {
+        if counts.0 > sum || counts.1 > sum || Instant::now() > deadline {
             return Err(format!("they count {counts:?}, and {sum} were acknowledged").into());
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

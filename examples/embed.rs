@@ -15,15 +15,15 @@ use chinwag_daemon::{Config, Daemon, Op, Read, Wait};
 use std::error::Error;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let homes = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let here: Listen = "127.0.0.1:0".parse()?;
 
     // The first member creates the overlay in its data directory, before its daemon starts.
-    let ada = Config { listen: vec![here], ..Config::new(homes.path().join("ada"), "ada".parse()?) };
+    let ada = Config { listen: vec![here], ..Config::new(dir.path().join("ada"), "ada".parse()?) };
     chinwag_daemon::found(&ada.data, "demo".parse()?, true)?;
     let ada = Daemon::start(ada).await?;
 
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let bob = Config {
         listen: vec![here],
         join: Some(JoinBy::Invite(invite)),
-        ..Config::new(homes.path().join("bob"), "bob".parse()?)
+        ..Config::new(dir.path().join("bob"), "bob".parse()?)
     };
     let bob = Daemon::start(bob).await?;
     while ada.members().await?.alive < 2 {
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // When this returns, the write is durable on ada and on bob, because it waits for two members.
     let greeting = Op::Set { key: "greeting".parse()?, value: b"hello".to_vec().try_into()? };
-    let written = ada.write(vec![greeting], Wait::Count(2), PATIENCE).await?;
+    let written = ada.write(vec![greeting], Wait::Count(2), TIMEOUT).await?;
     println!("greeting is on {} of {} members after {:?}", written.holders, written.of, written.after);
     match bob.get(&"greeting".parse()?).await? {
         Some(Read::Register { value, .. }) => println!("bob reads {value:?}"),
@@ -52,8 +52,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let visits: Key = "visits".parse()?;
     let visit = || vec![Op::Increment { key: visits.clone(), by: 1 }];
     let (a, b) = tokio::join!(
-        ada.write(visit(), Wait::All, PATIENCE), //
-        bob.write(visit(), Wait::All, PATIENCE)
+        ada.write(visit(), Wait::All, TIMEOUT), //
+        bob.write(visit(), Wait::All, TIMEOUT)
     );
     a?;
     b?;

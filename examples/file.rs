@@ -22,13 +22,13 @@ use std::time::Duration;
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
 /// Length of the generated file: four chunks, the last one not full.
-const MADE_UP_BYTES: u64 = 1_000_000;
+const GENERATED_BYTES: u64 = 1_000_000;
 
 #[tokio::main]
 async fn main() -> Outcome<()> {
     let bytes = match std::env::args_os().nth(1) {
         Some(path) => std::fs::read(path)?,
-        None => (0..MADE_UP_BYTES).map(|i| (i * i / 1_000) as u8).collect(),
+        None => (0..GENERATED_BYTES).map(|i| (i * i / 1_000) as u8).collect(),
     };
 
     let dir = tempfile::tempdir()?;

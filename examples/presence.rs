@@ -21,24 +21,24 @@ use tokio::runtime::Runtime;
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
 const PREFIX: &str = "presence/";
-const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn main() -> Outcome<()> {
     let dir = tempfile::tempdir()?;
     let dir = dir.path();
     // One runtime per member, so that a member can end like a killed process: with all its tasks and sockets.
-    let (ada_runs, bob_runs, cleo_runs) = (Runtime::new()?, Runtime::new()?, Runtime::new()?);
-    let ada = ada_runs.block_on(common::start(dir, "ada", None))?;
-    let bob = bob_runs.block_on(common::start(dir, "bob", Some(&ada)))?;
-    let cleo = cleo_runs.block_on(common::start(dir, "cleo", Some(&ada)))?;
+    let (ada_runtime, bob_runtime, cleo_runtime) = (Runtime::new()?, Runtime::new()?, Runtime::new()?);
+    let ada = ada_runtime.block_on(common::start(dir, "ada", None))?;
+    let bob = bob_runtime.block_on(common::start(dir, "bob", Some(&ada)))?;
+    let cleo = cleo_runtime.block_on(common::start(dir, "cleo", Some(&ada)))?;
     let clients = ["ada", "bob", "cleo"].map(|name| common::client(dir, name));
 
-    ada_runs.block_on(async {
+    ada_runtime.block_on(async {
         // The member that joined last may not know the others yet.
         for client in &clients {
             while client.status().await?.members.alive < 3 {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         for (client, service) in clients.iter().zip(["web :8080", "db :5432", "mail :25"]) {
@@ -50,18 +50,18 @@ fn main() -> Outcome<()> {
 
     println!("bob crashes, without a word");
     let crashed = Instant::now();
-    bob_runs.shutdown_timeout(Duration::from_secs(1));
+    bob_runtime.shutdown_timeout(Duration::from_secs(1));
     // Dropped only now, because dropping the handle earlier would send a goodbye.
     drop(bob);
-    cleo_runs.block_on(show(&clients[2], 2))?;
+    cleo_runtime.block_on(show(&clients[2], 2))?;
     println!("(it took {} ms to suspect it)", crashed.elapsed().as_millis());
-    cleo_runs.block_on(becomes(&clients[2], "bob", MemberState::Down))?;
+    cleo_runtime.block_on(wait_for_state(&clients[2], "bob", MemberState::Down))?;
     println!("(and {} ms to be sure)", crashed.elapsed().as_millis());
 
     println!("cleo leaves");
-    cleo_runs.block_on(cleo.stop());
-    ada_runs.block_on(show(&clients[0], 1))?;
-    ada_runs.block_on(ada.stop());
+    cleo_runtime.block_on(cleo.stop());
+    ada_runtime.block_on(show(&clients[0], 1))?;
+    ada_runtime.block_on(ada.stop());
     Ok(())
 }
 
@@ -103,29 +103,29 @@ async fn present(client: &Client) -> Result<Vec<String>, Failure> {
 }
 
 /// Waits until a member has this state.
-async fn becomes(client: &Client, name: &str, state: MemberState) -> Outcome<()> {
-    let give_up = Instant::now() + PATIENCE;
+async fn wait_for_state(client: &Client, name: &str, state: MemberState) -> Outcome<()> {
+    let deadline = Instant::now() + TIMEOUT;
     while !client.members().await?.members.iter().any(|m| m.name == name && m.state == state) {
-        if Instant::now() > give_up {
+        if Instant::now() > deadline {
             return Err(format!("{name} does not become {state}").into());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Prints the offers, once there are `by` of them.
 async fn show(client: &Client, by: usize) -> Outcome<()> {
-    let give_up = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let offers = present(client).await?;
         if offers.len() == by {
             println!("{}", offers.join("\n"));
             return Ok(());
         }
-        if Instant::now() > give_up {
+        if Instant::now() > deadline {
             return Err(format!("{} offer something, not {by}", offers.len()).into());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

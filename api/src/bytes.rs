@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_text_or_base64_and_never_both() {
+    fn a_value_is_either_text_or_base64() {
         let text = Row { key: "k".into(), value: "hello".into() };
         assert_eq!(serde_json::to_string(&text).unwrap(), r#"{"key":"k","value":"hello"}"#);
         let binary = Row { key: "k".into(), value: vec![0xff, 0].into() };
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_is_not_steered() {
+    fn display_escapes_control_characters() {
         assert_eq!(Bytes::from("say \"hi\"\n").to_string(), r#""say \"hi\"\n""#);
         assert_eq!(Bytes::from("\u{1b}[2J").to_string(), "\"\\u{1b}[2J\"");
         assert_eq!(Bytes::from(vec![0xff, 0xfe]).to_string(), "<2 bytes>");

@@ -79,12 +79,12 @@ impl DhtWrite {
         let is_known =
             |field: &str| COMMON.contains(&field) || has_value && matches!(field, "value" | "value_base64");
         if let Some(unknown) = json.as_object().into_iter().flat_map(|o| o.keys()).find(|f| !is_known(f)) {
-            return Err(json::refused(format!("there is no field `{}` here", printable(unknown))));
+            return Err(json::invalid_body(format!("there is no field `{}` here", printable(unknown))));
         }
-        if let Some(why) = json.get("value").and_then(|value| json::not_a_value("value", value)) {
-            return Err(json::refused(why));
+        if let Some(why) = json.get("value").and_then(|value| json::value_type_error("value", value)) {
+            return Err(json::invalid_body(why));
         }
-        serde_json::from_value(json).map_err(|error| json::refused(json::explain(&error)).hint(EXAMPLE))
+        serde_json::from_value(json).map_err(|error| json::invalid_body(json::explain(&error)).hint(EXAMPLE))
     }
 }
 
@@ -399,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_that_the_operation_has_not_is_refused() {
+    fn a_dht_write_with_an_unknown_field_is_refused() {
         let refused = |body: &str| DhtWrite::from_json(body.as_bytes()).unwrap_err();
         for (body, word) in [
             (r#"{"op":"set","key":"k","value":"v","expire_ms":1}"#, "expire_ms"),

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn exports_in_a_row_and_plain_lines_are_read() {
+    fn concatenated_exports_and_lines_without_checksum_are_accepted() {
         let (file, plain) = (encode(&cells()), crate::to_json(&cells()[0]));
         assert!(!file.contains('\u{9b}'), "it controls a terminal");
         let all = read(format!("{file}{plain}\n{file}").as_bytes()).unwrap();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_anywhere_is_refused() {
+    fn a_truncated_export_is_refused() {
         let file = encode(&cells());
         for len in 1..file.len() - 1 {
             assert!(read(&file.as_bytes()[..len]).is_err(), "cut at {len}");

@@ -11,11 +11,11 @@ use serde_json::error::Category;
 /// # Errors
 /// A [`Kind::BadRequest`] that says what is wrong with it.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| refused(explain(&error)))
+    serde_json::from_slice(body).map_err(|error| invalid_body(explain(&error)))
 }
 
 /// The error for an invalid request body.
-pub(crate) fn refused(why: impl Into<String>) -> Failure {
+pub(crate) fn invalid_body(why: impl Into<String>) -> Failure {
     Failure::new(Kind::BadRequest, "the request's body is not valid").because(why)
 }
 
@@ -91,7 +91,7 @@ fn expected_in_json(expected: &str) -> String {
 }
 
 /// Explains why `value` can't be a register's value; `None` if it is a string.
-pub(crate) fn not_a_value(name: &str, value: &serde_json::Value) -> Option<String> {
+pub(crate) fn value_type_error(name: &str, value: &serde_json::Value) -> Option<String> {
     let found = match value {
         serde_json::Value::String(_) => return None,
         serde_json::Value::Number(number) => {
@@ -113,7 +113,7 @@ mod tests {
     use crate::{InviteRequest, JoinRequest, KeysQuery, WriteRequest};
 
     #[test]
-    fn errors_have_the_words_of_json() {
+    fn parse_errors_name_json_types_instead_of_rust_types() {
         fn why<T: DeserializeOwned>(body: &str) -> String {
             let failure = parse::<T>(body.as_bytes()).map(|_| ()).unwrap_err();
             assert_eq!(failure.kind, Kind::BadRequest);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_as_a_value_gets_the_way_out() {
+    fn a_numeric_value_is_refused_with_a_hint() {
         let why = |body: &str| WriteRequest::from_json(body.as_bytes()).unwrap_err().because.join("; ");
         let set = why(r#"{"ops":[{"op":"set","key":"k","value":5}]}"#);
         assert!(

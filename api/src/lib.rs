@@ -88,7 +88,7 @@ pub mod trace;
 pub mod write;
 
 #[cfg(test)]
-mod texts;
+mod golden;
 
 pub use bytes::{Base64, Bytes};
 pub use cell::{

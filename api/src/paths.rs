@@ -164,7 +164,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn keys_are_one_segment() {
+    fn an_escaped_key_is_one_path_segment() {
         assert_eq!(cell("app/größe ?", &[]), "/v1/cells/app%2Fgr%C3%B6%C3%9Fe%20%3F");
         let field = ["a/b".to_owned(), "c".to_owned()];
         assert_eq!(cell("k", &field), "/v1/cells/k/a%2Fb/c");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_fields_leave_no_trace() {
+    fn a_query_omits_absent_fields() {
         let mut fields = CellQuery::default();
         assert_eq!(query(&fields), "");
         (fields.siblings, fields.after) = (true, Some(Token("a&b".into())));
@@ -189,13 +189,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_escaped_comes_back(text in "\\PC{0,40}") {
+        fn escaping_round_trips(text in "\\PC{0,40}") {
             let escaped = escape(&text);
             prop_assert_eq!(unescape(&escaped), Some(text.into()));
         }
 
         #[test]
-        fn any_text_is_unescaped_or_refused(text in ".{0,40}") {
+        fn unescape_never_panics(text in ".{0,40}") {
             let _ = unescape(&text);
         }
     }

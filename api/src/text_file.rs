@@ -5,13 +5,13 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 /// The UTF-8 byte order mark, which Windows editors write.
-pub const MARK: &[u8] = b"\xef\xbb\xbf";
+pub const BOM: &[u8] = b"\xef\xbb\xbf";
 /// Bytes of a settings or invite file: a thousand times what people write, so that a wrong path fails soon.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A recognised format other than UTF-8 text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Foreign {
+pub struct UnsupportedFormat {
     /// The format's name.
     pub format: &'static str,
     /// The shell command that reads it from standard input and writes it as text.
@@ -19,20 +19,23 @@ pub struct Foreign {
 }
 
 /// Recognises a foreign format by the first bytes of a file.
-pub fn foreign(first: &[u8]) -> Option<Foreign> {
-    let utf16 = Foreign { format: "UTF-16 text", filter: "iconv -f UTF-16 -t UTF-8" };
-    let known: [(&[u8], Foreign); 9] = [
-        (b"\x1f\x8b", Foreign { format: "compressed (gzip)", filter: "gunzip" }),
-        (b"\x28\xb5\x2f\xfd", Foreign { format: "compressed (zstd)", filter: "unzstd" }),
-        (b"\xfd7zXZ", Foreign { format: "compressed (xz)", filter: "unxz" }),
-        (b"BZh", Foreign { format: "compressed (bzip2)", filter: "bunzip2" }),
-        (b"PK\x03\x04", Foreign { format: "compressed (zip)", filter: "funzip" }),
+pub fn unsupported_format(first: &[u8]) -> Option<UnsupportedFormat> {
+    let utf16 = UnsupportedFormat { format: "UTF-16 text", filter: "iconv -f UTF-16 -t UTF-8" };
+    let known: [(&[u8], UnsupportedFormat); 9] = [
+        (b"\x1f\x8b", UnsupportedFormat { format: "compressed (gzip)", filter: "gunzip" }),
+        (b"\x28\xb5\x2f\xfd", UnsupportedFormat { format: "compressed (zstd)", filter: "unzstd" }),
+        (b"\xfd7zXZ", UnsupportedFormat { format: "compressed (xz)", filter: "unxz" }),
+        (b"BZh", UnsupportedFormat { format: "compressed (bzip2)", filter: "bunzip2" }),
+        (b"PK\x03\x04", UnsupportedFormat { format: "compressed (zip)", filter: "funzip" }),
         (b"\xff\xfe", utf16),
         (b"\xfe\xff", utf16),
-        (b"{\0", Foreign { filter: "iconv -f UTF-16LE -t UTF-8", ..utf16 }),
-        (b"\0{", Foreign { filter: "iconv -f UTF-16BE -t UTF-8", ..utf16 }),
+        (b"{\0", UnsupportedFormat { filter: "iconv -f UTF-16LE -t UTF-8", ..utf16 }),
+        (b"\0{", UnsupportedFormat { filter: "iconv -f UTF-16BE -t UTF-8", ..utf16 }),
     ];
-    known.into_iter().find(|(magic, _)| first.starts_with(magic)).map(|(_, foreign)| foreign)
+    known
+        .into_iter()
+        .find(|(magic, _)| first.starts_with(magic))
+        .map(|(_, unsupported_format)| unsupported_format)
 }
 
 /// Reads a whole text file of at most 4 MiB, without its byte order mark.
@@ -46,11 +49,11 @@ pub fn read(path: &Path) -> io::Result<String> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(invalid(format!("the file is larger than {BYTES_MAX} bytes")));
     }
-    if let Some(Foreign { format, filter }) = foreign(&bytes) {
+    if let Some(UnsupportedFormat { format, filter }) = unsupported_format(&bytes) {
         let path = path.display();
         return Err(invalid(format!("the file is {format}; convert it: {filter} < {path} > NEW")));
     }
-    let text = bytes.strip_prefix(MARK).unwrap_or(&bytes).to_vec();
+    let text = bytes.strip_prefix(BOM).unwrap_or(&bytes).to_vec();
     String::from_utf8(text).map_err(|e| {
         let valid = &e.as_bytes()[..e.utf8_error().valid_up_to()];
         let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
@@ -63,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_file_is_read_as_any_editor_writes_it() {
+    fn read_accepts_a_bom_and_names_unsupported_formats() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         let read = |bytes: &[u8]| {

@@ -35,9 +35,9 @@ impl WriteRequest {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
         let json: serde_json::Value = json::parse(body)?;
         for (index, op) in json["ops"].as_array().into_iter().flatten().enumerate() {
-            Operation::has_known_fields(op).map_err(|why| json::refused(why).at(index))?;
+            Operation::has_known_fields(op).map_err(|why| json::invalid_body(why).at(index))?;
         }
-        serde_json::from_value(json).map_err(|error| json::refused(json::explain(&error)).hint(EXAMPLE))
+        serde_json::from_value(json).map_err(|error| json::invalid_body(json::explain(&error)).hint(EXAMPLE))
     }
 }
 
@@ -158,7 +158,7 @@ impl Operation {
     fn has_known_fields(op: &serde_json::Value) -> Result<(), String> {
         let Some(op) = op.as_object() else { return Err("an operation is an object".into()) };
         let name = op.get("op").and_then(|name| name.as_str()).unwrap_or_default();
-        if let Some(why) = op.get("value").and_then(|value| json::not_a_value("value", value)) {
+        if let Some(why) = op.get("value").and_then(|value| json::value_type_error("value", value)) {
             return Err(why);
         }
         // An unknown operation is refused when the rest is parsed.
@@ -408,37 +408,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_field_is_refused_before_it_changes_what_is_done() {
+    fn a_write_with_an_unknown_field_is_refused() {
         let parse = |ops: &str| WriteRequest::from_json(format!(r#"{{"ops":[{ops}]}}"#).as_bytes());
         let good =
             parse(r#"{"op":"set","key":"k","value":"v"},{"op":"del","key":"k","kind":"set"}"#).unwrap();
         assert_eq!(good.ops.len(), 2);
-        let told = |ops: &str| parse(ops).unwrap_err().because.join(" ");
-        assert!(told(r#"{"op":"del","key":"k","knid":"set"}"#).contains("`del` has no field `knid`"));
+        let error = |ops: &str| parse(ops).unwrap_err().because.join(" ");
+        assert!(error(r#"{"op":"del","key":"k","knid":"set"}"#).contains("`del` has no field `knid`"));
         assert!(
-            told(r#"{"op":"add","key":"k","elements":["a"],"value":"b"}"#)
+            error(r#"{"op":"add","key":"k","elements":["a"],"value":"b"}"#)
                 .contains("it has key, elements, field, if, ttl_ms, ephemeral")
         );
-        assert!(told(r#"{"op":"steal","key":"k"}"#).contains("there is no value `steal`"));
+        assert!(error(r#"{"op":"steal","key":"k"}"#).contains("there is no value `steal`"));
         assert!(WriteRequest::from_json(b"{").is_err());
         assert!(WriteRequest::from_json(br#"{"ops":[],"wiat":"all"}"#).is_err());
         assert!(WriteRequest::from_json(br#"{"ops":7}"#).is_err());
-        assert!(told("7").contains("an operation is an object"));
+        assert!(error("7").contains("an operation is an object"));
     }
 
     #[test]
-    fn it_is_told_which_operation_is_not_understood() {
+    fn a_parse_error_has_the_index_of_the_operation() {
         let ops = r#"{"ops":[{"op":"incr","key":"n","by":1},{"op":"incr","key":"n","value":1}]}"#;
         assert_eq!(WriteRequest::from_json(ops.as_bytes()).unwrap_err().op, Some(1));
-        let told = |line: &str| Operation::from_json(line.as_bytes()).unwrap_err();
+        let error = |line: &str| Operation::from_json(line.as_bytes()).unwrap_err();
         assert_eq!(Operation::from_json(br#"{"op":"del","key":"k"}"#).unwrap().op.key(), "k");
-        assert!(told(r#"{"op":"del","key":"k","knid":"set"}"#).contains("no field `knid`"));
-        assert!(told("{").contains("too early"));
-        assert!(told("[]").contains("an object"));
+        assert!(error(r#"{"op":"del","key":"k","knid":"set"}"#).contains("no field `knid`"));
+        assert!(error("{").contains("too early"));
+        assert!(error("[]").contains("an object"));
     }
 
     #[test]
-    fn a_condition_is_a_word_or_one_field() {
+    fn conditions_parse_from_json_and_from_the_command_line() {
         let op = |condition: &str| {
             let line = format!(r#"{{"op":"set","key":"k","value":"v","if":{condition}}}"#);
             Operation::from_json(line.as_bytes())

@@ -2,7 +2,7 @@
 //!
 //! The shell's script (`chinwag completions SHELL`) runs this program again with [`REQUEST_ENV`] set and the words that
 //! have been typed; clap finds the argument, and the functions here list its values. A shell is blocked until the answer,
-//! so it comes within [`ANSWER_WITHIN`] or not at all, and never as an error.
+//! so it comes within [`REPLY_TIMEOUT`] or not at all, and never as an error.
 //!
 //! Keys and names come from other members, and a shell inserts a completion as it is: a key such as `x;reboot` would wait
 //! there for Enter. So only words are offered that every shell reads as one plain word.
@@ -20,7 +20,7 @@ use std::time::Duration;
 /// Set by the shell's script to the shell's name. Not clap's usual `COMPLETE`, which other programs use too.
 pub(crate) const REQUEST_ENV: &str = "CHINWAG_COMPLETE";
 /// The timeout of a completion. A local daemon needs a few milliseconds.
-const ANSWER_WITHIN: Duration = Duration::from_millis(100);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Keys that are fetched and offered; a longer list is not read.
 const KEYS_OFFERED_MAX: u32 = 200;
 
@@ -84,7 +84,7 @@ async fn overlays_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
 
 /// The daemon that the line chooses, as far as it has been typed.
 fn client(runtime: &Runtime, line: &[String]) -> Result<Client, Failure> {
-    Ok(select::daemon(&selector(line), runtime)?.with_timeout(ANSWER_WITHIN))
+    Ok(select::daemon(&selector(line), runtime)?.with_timeout(REPLY_TIMEOUT))
 }
 
 /// Reads the flags that select a daemon. The line is incomplete, so invalid values are ignored.
@@ -120,24 +120,26 @@ fn typed_words() -> Vec<String> {
 /// Fetches candidates, and keeps the plain words that begin with `typed`.
 fn offer(
     typed: &OsStr,
-    ask: impl Future<Output = Result<Vec<Word>, Failure>> + Send + 'static,
+    request: impl Future<Output = Result<Vec<Word>, Failure>> + Send + 'static,
 ) -> Vec<CompletionCandidate> {
     let Some(typed) = typed.to_str() else { return Vec::new() };
-    let mut words = within(ask).unwrap_or_default();
+    let mut words = with_timeout(request).unwrap_or_default();
     words.retain(|(word, _)| word.starts_with(typed) && is_plain(word));
     words.sort();
     words.into_iter().map(|(word, help)| CompletionCandidate::new(word).help(Some(help.into()))).collect()
 }
 
-/// Runs a request with [`ANSWER_WITHIN`] as its timeout. It uses a thread, because reading the runtime directory can
+/// Runs a request with [`REPLY_TIMEOUT`] as its timeout. It uses a thread, because reading the runtime directory can
 /// block.
-fn within<T: Send + 'static>(ask: impl Future<Output = Result<T, Failure>> + Send + 'static) -> Option<T> {
-    let (tell, told) = mpsc::channel();
+fn with_timeout<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> Option<T> {
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        tell.send(runtime.block_on(ask).ok()?).ok()
+        sender.send(runtime.block_on(request).ok()?).ok()
     });
-    told.recv_timeout(ANSWER_WITHIN).ok()
+    receiver.recv_timeout(REPLY_TIMEOUT).ok()
 }
 
 /// Whether every shell reads it as one word and nothing else.
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_do_something_in_a_shell_is_not_offered() {
+    fn words_with_shell_metacharacters_are_not_offered() {
         assert_eq!(offered("a", &["app/b", "app/a", "zoo"]), ["app/a", "app/b"]);
         let hostile =
             ["a;reboot", "a b", "a$(id)", "a`id`", "a\u{1b}[2J", "a|b", "a*", "a'b", "a\\", "a\nb", "ä"];
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_so_far_says_which_daemon() {
+    fn a_partial_line_selects_the_daemon() {
         let name = |text: &str| selector(&line(text)).name.map(|name| name.to_string());
         for text in [
             "chinwag -n ada get",
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_does_not_answer_holds_nothing_up() {
+    fn an_unresponsive_daemon_yields_no_completions() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("mute.sock");
         let _mute = std::os::unix::net::UnixListener::bind(&socket).unwrap();

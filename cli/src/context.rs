@@ -1,7 +1,7 @@
 //! The global flags, and the context in which every command runs.
 
 use crate::complete;
-use crate::invocation::Called;
+use crate::invocation::Invocation;
 use crate::render::output::{Color, Output};
 use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
 use chinwag_api::runtime::Runtime;
@@ -47,7 +47,7 @@ pub(crate) struct Global {
     pub(crate) color: Color,
     /// The invocation, for the commands in hints.
     #[arg(skip)]
-    pub(crate) called: Called,
+    pub(crate) invocation: Invocation,
 }
 
 impl Global {
@@ -68,14 +68,14 @@ pub(crate) struct Context {
 
 impl Context {
     /// Whether a person at a terminal can answer a question.
-    pub(crate) fn can_ask(&self) -> bool {
+    pub(crate) fn is_interactive(&self) -> bool {
         use std::io::IsTerminal as _;
         !self.out.is_json() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 
     /// Asks a question to which the default answer is no.
     pub(crate) fn confirm(&mut self, question: &str) -> std::io::Result<bool> {
-        self.out.prose(&format!("{question} [y/N]"))?;
+        self.out.message(&format!("{question} [y/N]"))?;
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer)?;
         Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))

@@ -1,6 +1,6 @@
 //! The CLI's imports of the daemon's crate: to run a daemon, and to prepare or examine its data directory.
 
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, Failure, Finding, InitReply, Kind, Overlay};
 use chinwag_base::{Name, OverlayName, RootCode};
 use std::path::Path;
@@ -13,7 +13,7 @@ pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
 /// Creates an overlay in a data directory that no daemon uses. The name is the one that the daemon will take.
-pub(crate) fn found(
+pub(crate) fn init_overlay(
     data: Option<&Path>,
     name: Option<Name>,
     overlay: OverlayName,
@@ -49,7 +49,7 @@ pub(crate) fn log_len(data: &Path) -> u64 {
 }
 
 /// Starts a daemon in the background. Errors go to this process's standard error; when this returns, the daemon runs.
-pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result<(), End> {
+pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result<(), Abort> {
     let failed = |error: std::io::Error| {
         Failure::new(Kind::Permission, "the daemon cannot be started").because(error.to_string())
     };
@@ -65,7 +65,9 @@ pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result
     match status.code() {
         Some(0) => Ok(()),
         // It has printed the error.
-        Some(code) => Err(End::Told(u8::try_from(code).ok().and_then(Exit::from_code).unwrap_or(Exit::Bug))),
+        Some(code) => {
+            Err(Abort::Reported(u8::try_from(code).ok().and_then(Exit::from_code).unwrap_or(Exit::Bug)))
+        }
         None => Err(Failure::new(Kind::Internal, format!("the daemon ended at its start: {status}")).into()),
     }
 }

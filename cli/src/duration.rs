@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// The longest ttl of a DHT record; the daemon refuses more.
-const RECORD_LIFE_MAX: Duration = Duration::from_secs(365 * 86_400);
+const RECORD_TTL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// `90s`, `1h30m`, `3d00h`, `2.9 s`; a number without a unit is seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
@@ -35,24 +35,24 @@ pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses the ttl of a DHT record: from a second to a year.
-pub(crate) fn record_life(text: &str) -> Result<Duration, String> {
-    life(text, RECORD_LIFE_MAX)
+pub(crate) fn record_ttl(text: &str) -> Result<Duration, String> {
+    bounded_ttl(text, RECORD_TTL_MAX)
 }
 
 /// Parses the ttl of an invite: from a second to [`INVITE_LIFE_MAX_S`].
-pub(crate) fn invite_life(text: &str) -> Result<Duration, String> {
-    life(text, Duration::from_secs(INVITE_LIFE_MAX_S))
+pub(crate) fn invite_ttl(text: &str) -> Result<Duration, String> {
+    bounded_ttl(text, Duration::from_secs(INVITE_LIFE_MAX_S))
 }
 
 /// Parses the ttl of a guest's grant: from a second to ten years.
-pub(crate) fn guest_life(text: &str) -> Result<Duration, String> {
-    life(text, DAY * 3_650)
+pub(crate) fn guest_ttl(text: &str) -> Result<Duration, String> {
+    bounded_ttl(text, DAY * 3_650)
 }
 
-fn life(text: &str, max: Duration) -> Result<Duration, String> {
-    let life = parse(text)?;
-    match (Duration::from_secs(1)..=max).contains(&life) {
-        true => Ok(life),
+fn bounded_ttl(text: &str, max: Duration) -> Result<Duration, String> {
+    let ttl = parse(text)?;
+    match (Duration::from_secs(1)..=max).contains(&ttl) {
+        true => Ok(ttl),
         false => Err(format!("expected 1s to {}d", max.as_secs() / DAY.as_secs())),
     }
 }
@@ -68,7 +68,7 @@ mod tests {
     use chinwag_api::human;
 
     #[test]
-    fn durations_have_one_form_everywhere() {
+    fn durations_parse_with_and_without_units() {
         for (text, ms) in [
             ("30s", 30_000),
             ("30", 30_000),
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn each_use_has_its_bounds() {
+    fn each_duration_flag_enforces_its_range() {
         assert_eq!(timeout("1d"), Ok(DAY));
         assert!(timeout("25h").is_err());
         assert!(ttl("0").is_err() && ttl("0.1ms").is_err() && ttl("10000d").is_ok());
-        assert_eq!(record_life("365d"), Ok(RECORD_LIFE_MAX));
-        assert!(record_life("366d").is_err() && record_life("10ms").is_err());
-        assert_eq!(invite_life("30d"), Ok(30 * DAY));
-        assert_eq!(invite_life("31d"), Err("expected 1s to 30d".into()));
+        assert_eq!(record_ttl("365d"), Ok(RECORD_TTL_MAX));
+        assert!(record_ttl("366d").is_err() && record_ttl("10ms").is_err());
+        assert_eq!(invite_ttl("30d"), Ok(30 * DAY));
+        assert_eq!(invite_ttl("31d"), Err("expected 1s to 30d".into()));
     }
 }

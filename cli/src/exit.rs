@@ -4,26 +4,26 @@ use chinwag_api::{Exit, Failure};
 
 /// The reason why a command ends early.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum Abort {
     /// The command failed.
     Failure(Failure),
     /// The reader of the output has closed it, as in `chinwag keys | head`. This is no error.
-    ReaderGone,
+    BrokenPipe,
     /// A child process has reported the error already.
-    Told(Exit),
+    Reported(Exit),
 }
 
-impl From<Failure> for End {
+impl From<Failure> for Abort {
     fn from(failure: Failure) -> Self {
-        End::Failure(failure)
+        Abort::Failure(failure)
     }
 }
 
-impl From<std::io::Error> for End {
+impl From<std::io::Error> for Abort {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
-            std::io::ErrorKind::BrokenPipe => End::ReaderGone,
-            _ => End::Failure(
+            std::io::ErrorKind::BrokenPipe => Abort::BrokenPipe,
+            _ => Abort::Failure(
                 Failure::new(chinwag_api::Kind::Permission, "the output cannot be written")
                     .because(error.to_string()),
             ),

@@ -1,7 +1,7 @@
 //! Input of commands: a value, or one JSON object a line, from a file or from standard input.
 
 use crate::render::output::Output;
-use chinwag_api::text_file::{self, Foreign};
+use chinwag_api::text_file::{self, UnsupportedFormat};
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_base::limits::VALUE_BYTES_MAX;
@@ -30,7 +30,7 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
 pub(crate) fn prompt(out: &mut Output) {
     if io::stdin().is_terminal() {
         // A failure to print the prompt doesn't matter.
-        let _ = out.say("reading from the terminal; Ctrl-D ends the input");
+        let _ = out.note("reading from the terminal; Ctrl-D ends the input");
     }
 }
 
@@ -104,13 +104,13 @@ impl Lines {
     /// Skips a byte order mark, and refuses formats that are no text.
     fn begin(&mut self) -> Result<(), Failure> {
         let first = self.input.fill_buf().map_err(|e| unreadable(&self.name, &e))?;
-        if let Some(Foreign { format, filter }) = text_file::foreign(first) {
+        if let Some(UnsupportedFormat { format, filter }) = text_file::unsupported_format(first) {
             let input = if self.name == "standard input" { "FILE" } else { &self.name };
             return Err(Failure::new(Kind::BadRequest, format!("{} is {format}", self.name))
                 .hint(format!("{filter} < {input} | chinwag …")));
         }
-        if first.starts_with(text_file::MARK) {
-            self.input.consume(text_file::MARK.len());
+        if first.starts_with(text_file::BOM) {
+            self.input.consume(text_file::BOM.len());
         }
         Ok(())
     }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_read_as_any_editor_writes_them() {
+    fn lines_tolerate_a_bom_crlf_and_blank_lines() {
         let mut lines = lines(b"\xef\xbb\xbf{}\n\n  \t\r\n {\"a\":1} \r\nlast", 99);
         let line = |number, bytes: &[u8], is_last| Some(Line { number, bytes: bytes.to_vec(), is_last });
         assert_eq!(lines.next(), Ok(line(1, b"{}", false)));
@@ -163,14 +163,14 @@ mod tests {
     }
 
     #[test]
-    fn other_formats_are_named_with_their_cure() {
-        for (bytes, says) in [
+    fn an_unsupported_format_is_named_with_a_conversion_hint() {
+        for (bytes, expected) in [
             (&b"\x1f\x8b\x08\0"[..], "it is compressed (gzip); try: gunzip < it | chinwag"),
             (b"\xff\xfe{\0}\0", "it is UTF-16 text; try: iconv -f UTF-16"),
             (b"{\0}\0", "it is UTF-16 text; try: iconv -f UTF-16LE"),
         ] {
             let failure = lines(bytes, 99).next().unwrap_err().to_string();
-            assert!(failure.starts_with(says), "{failure}");
+            assert!(failure.starts_with(expected), "{failure}");
         }
         let why = |text| lines(text, 99).next().unwrap().unwrap().unparsed("no", "why".into()).to_string();
         assert_eq!(
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_not_held() {
+    fn an_overlong_line_is_refused() {
         let mut lines = lines(b"ab\n0123456789", 4);
         assert_eq!(lines.next().unwrap().unwrap().number, 1);
         let failure = lines.next().unwrap_err();
@@ -194,8 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_file_is_named() {
-        let (mut out, dir) = (Output::to(io::sink(), io::sink(), false), tempfile::tempdir().unwrap());
+    fn the_error_for_an_unreadable_file_has_its_path() {
+        let (mut out, dir) =
+            (Output::from_writers(io::sink(), io::sink(), false), tempfile::tempdir().unwrap());
         let mut open = |path: &Path| Lines::open(Some(path), 9, &mut out).and_then(|mut lines| lines.next());
         let missing = open(Path::new("/nowhere/x")).unwrap_err();
         assert_eq!((missing.kind, missing.message.as_str()), (Kind::BadRequest, "cannot read /nowhere/x"));

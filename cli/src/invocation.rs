@@ -17,45 +17,45 @@ const BEFORE_A_COMMAND: [&str; 5] = ["&& ", ": ", "    ", "| ", "sudo "];
 
 /// The program's path, and the flags that selected its daemon.
 #[derive(Debug, Clone)]
-pub(crate) struct Called {
+pub(crate) struct Invocation {
     program: String,
     /// The program's name or path under `sudo`.
     program_for_root: String,
     name: String,
     /// `-o` and `--socket`.
-    chooses: String,
+    selector_flags: String,
     data: String,
 }
 
-impl Default for Called {
+impl Default for Invocation {
     /// An invocation as plain `chinwag`, without flags.
     fn default() -> Self {
         let (program, none) = (PROGRAM.to_owned(), String::new());
-        Called {
+        Invocation {
             program_for_root: program.clone(),
             program,
             name: none.clone(),
-            chooses: none.clone(),
+            selector_flags: none.clone(),
             data: none,
         }
     }
 }
 
-impl Called {
+impl Invocation {
     /// Reads the invocation of this process.
     pub(crate) fn new(matches: &ArgMatches) -> Self {
-        let flag = |id: &str, flag: &str| typed(matches, id).map(|value| format!(" {flag} {value}"));
+        let flag = |id: &str, flag: &str| explicit_value(matches, id).map(|value| format!(" {flag} {value}"));
         let flag = |id: &str, name: &str| flag(id, name).unwrap_or_default();
-        let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
-        let program = std::env::current_exe().unwrap_or_else(|_| called.clone());
+        let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+        let program = std::env::current_exe().unwrap_or_else(|_| argv0.clone());
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let in_path = std::env::split_paths(&path).any(|dir| is_there(&dir, &program));
-        let for_root = SUDO_PATH.iter().any(|dir| is_there(Path::new(dir), &program));
-        Called {
-            program: if in_path { PROGRAM.into() } else { quoted(called.as_os_str()) },
+        let in_path = std::env::split_paths(&path).any(|dir| is_installed_in(&dir, &program));
+        let for_root = SUDO_PATH.iter().any(|dir| is_installed_in(Path::new(dir), &program));
+        Invocation {
+            program: if in_path { PROGRAM.into() } else { quoted(argv0.as_os_str()) },
             program_for_root: if for_root { PROGRAM.into() } else { quoted(program.as_os_str()) },
             name: flag("name", "-n"),
-            chooses: flag("in_overlay", "-o") + &flag("socket", "--socket"),
+            selector_flags: flag("in_overlay", "-o") + &flag("socket", "--socket"),
             data: flag("data", "--data"),
         }
     }
@@ -63,12 +63,12 @@ impl Called {
     /// Replaces the paths of the program, which depend on the machine.
     #[cfg(test)]
     pub(crate) fn installed_at(self, program: &str, program_for_root: &str) -> Self {
-        Called { program: program.into(), program_for_root: program_for_root.into(), ..self }
+        Invocation { program: program.into(), program_for_root: program_for_root.into(), ..self }
     }
 
     /// Whether a daemon was chosen by a flag other than its name.
-    pub(crate) fn chooses(&self) -> bool {
-        !self.chooses.is_empty()
+    pub(crate) fn selects_daemon(&self) -> bool {
+        !self.selector_flags.is_empty()
     }
 
     /// The directory of the program, if a shell does not find it by its name.
@@ -78,57 +78,58 @@ impl Called {
     }
 
     /// Inserts the program's path and the daemon's flags into each command of a hint.
-    pub(crate) fn spell(&self, text: &str) -> String {
+    pub(crate) fn localize_hint(&self, text: &str) -> String {
         // A command for another machine chooses its daemon there.
         if text.contains(" on ") || text.contains(" there") {
             return text.to_owned();
         }
-        let mut spelled = String::with_capacity(text.len());
+        let mut localized = String::with_capacity(text.len());
         let mut pieces = text.split("chinwag ");
-        spelled += pieces.next().unwrap_or_default();
+        localized += pieces.next().unwrap_or_default();
         for piece in pieces {
-            let begins = spelled.is_empty() || BEFORE_A_COMMAND.iter().any(|text| spelled.ends_with(text));
+            let begins =
+                localized.is_empty() || BEFORE_A_COMMAND.iter().any(|text| localized.ends_with(text));
             let command = piece.split([' ', ',', ';']).next().unwrap_or_default();
-            spelled += match begins {
-                true if spelled.ends_with("sudo ") => &self.program_for_root,
+            localized += match begins {
+                true if localized.ends_with("sudo ") => &self.program_for_root,
                 true => &self.program,
                 false => PROGRAM,
             };
             // `chinwag -n NAME …` has chosen already.
             if begins && command.starts_with(|c: char| c.is_ascii_lowercase()) {
-                let (chooses, data) = self.flags(command);
+                let (selector_flags, data) = self.flags(command);
                 // A suggestion to use another directory.
                 let data = if piece.contains("--data ") { "" } else { data };
-                spelled += &format!("{chooses} {command}{data}{}", &piece[command.len()..]);
+                localized += &format!("{selector_flags} {command}{data}{}", &piece[command.len()..]);
             } else {
-                spelled += &format!(" {piece}");
+                localized += &format!(" {piece}");
             }
         }
-        spelled
+        localized
     }
 
     /// The flags that go before a command and after it.
     fn flags(&self, command: &str) -> (String, &str) {
-        let Called { name, chooses, data, .. } = self;
+        let Invocation { name, selector_flags, data, .. } = self;
         match command {
             "lab" | "version" | "completions" => (String::new(), ""),
             "up" => (name.clone(), data),
-            "init" | "join" | "doctor" | "check" => (format!("{name}{chooses}"), data),
-            _ => (format!("{name}{chooses}"), ""),
+            "init" | "join" | "doctor" | "check" => (format!("{name}{selector_flags}"), data),
+            _ => (format!("{name}{selector_flags}"), ""),
         }
     }
 }
 
 /// An argument's value if it was typed, and not taken from the environment.
-fn typed(matches: &ArgMatches, id: &str) -> Option<String> {
+fn explicit_value(matches: &ArgMatches, id: &str) -> Option<String> {
     // clap panics when it is asked for an argument that the command does not have.
     let is_typed =
         matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
     let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(quoted);
-    is_typed.then(value).flatten().or_else(|| typed(matches.subcommand()?.1, id))
+    is_typed.then(value).flatten().or_else(|| explicit_value(matches.subcommand()?.1, id))
 }
 
-fn is_there(dir: &Path, program: &Path) -> bool {
+fn is_installed_in(dir: &Path, program: &Path) -> bool {
     let found = dir.join(PROGRAM).canonicalize();
     found.is_ok_and(|found| program.canonicalize().is_ok_and(|program| program == found))
 }

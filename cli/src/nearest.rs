@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_seen_through_and_strangers_are_not_suggested() {
+    fn only_names_within_a_few_typos_are_suggested() {
         let keys = ["greeting", "visits", "app/name", "b"];
         assert_eq!(nearest("greting", keys), Some("greeting"));
         assert_eq!(nearest("gretings", keys), Some("greeting"));

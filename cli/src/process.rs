@@ -6,18 +6,18 @@ use chinwag_os::signal::{Incoming, Signals};
 use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's exit. Its own shutdown gives up after two seconds.
-const END_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until a daemon that was asked to end has ended.
 ///
 /// # Errors
 /// `timeout` if it runs on.
-pub(crate) async fn ended(daemon: &StopReply) -> Result<(), Failure> {
+pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     let begun = Instant::now();
     while is_running(daemon.pid) {
-        if begun.elapsed() > END_WITHIN {
+        if begun.elapsed() > EXIT_TIMEOUT {
             let what =
-                format!("chinwagd (pid {}) has not ended within {} s", daemon.pid, END_WITHIN.as_secs());
+                format!("chinwagd (pid {}) has not ended within {} s", daemon.pid, EXIT_TIMEOUT.as_secs());
             return Err(Failure::new(Kind::Timeout, what).hint(format!("kill {}", daemon.pid)));
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

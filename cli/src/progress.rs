@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_template_is_one() {
+    fn every_progress_template_parses() {
         for template in [BYTES, COUNT, CELLS, MESSAGE] {
             assert!(ProgressStyle::with_template(template).is_ok(), "{template}");
         }

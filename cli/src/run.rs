@@ -3,7 +3,7 @@
 use crate::args::{Cli, Command};
 use crate::context::Context;
 use crate::daemon;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Output;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Exit, Failure, Kind};
@@ -14,10 +14,10 @@ use std::time::Instant;
 /// Runs a command from its arguments to its exit code.
 pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
     let Cli { global, command } = cli;
-    let mut out = Output::standard(global.json, global.color, global.called.clone());
+    let mut out = Output::standard(global.json, global.color, global.invocation.clone());
     if let Command::Up(args) = command {
-        if global.called.chooses() {
-            return finish(Err(args.chooses(global.overlay.as_ref()).into()), &mut out);
+        if global.invocation.selects_daemon() {
+            return finish(Err(args.selector_error(global.overlay.as_ref()).into()), &mut out);
         }
         // A daemon brings its own runtime.
         return daemon::run(&args.daemon);
@@ -36,7 +36,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
 }
 
 /// Runs a command that asks a daemon.
-pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, End> {
+pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Abort> {
     match command {
         Command::Up(_) => unreachable!("`run` takes it, because a daemon brings its own runtime"),
         Command::Stop(args) => args.run(context).await,
@@ -47,7 +47,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Join(args) => args.run(context).await,
         Command::Leave(args) => args.run(context).await,
         Command::Status(args) => args.run(context).await,
-        Command::Logs(args) => while_read(context.out.closed(), args.run(context)).await,
+        Command::Logs(args) => until_output_closed(context.out.closed(), args.run(context)).await,
         Command::Wait(args) => args.run(context).await,
         Command::Top(args) => args.run(context).await,
         Command::Members(args) => args.run(context).await,
@@ -77,7 +77,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Import(args) => args.run(context).await,
         Command::Snapshots(args) => args.run(context).await,
         Command::Restore(args) => args.run(context).await,
-        Command::Watch(args) => while_read(context.out.closed(), args.run(context)).await,
+        Command::Watch(args) => until_output_closed(context.out.closed(), args.run(context)).await,
         Command::Dht(args) => args.run(context).await,
         Command::Completions(args) => args.run(context).await,
         Command::Man(args) => args.run(Cli::command(), context),
@@ -86,23 +86,23 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
 }
 
 /// Runs a command that streams, until its output is `closed`.
-async fn while_read(
+async fn until_output_closed(
     closed: impl Future<Output = ()>,
-    command: impl Future<Output = Result<Exit, End>>,
-) -> Result<Exit, End> {
+    command: impl Future<Output = Result<Exit, Abort>>,
+) -> Result<Exit, Abort> {
     tokio::select! {
         biased;
         ended = command => ended,
-        () = closed => Err(End::ReaderGone),
+        () = closed => Err(Abort::BrokenPipe),
     }
 }
 
 /// Prints a command's error, if any, and returns its exit code.
-pub(crate) fn finish(result: Result<Exit, End>, out: &mut Output) -> ExitCode {
+pub(crate) fn finish(result: Result<Exit, Abort>, out: &mut Output) -> ExitCode {
     let exit = match result {
-        Ok(exit) | Err(End::Told(exit)) => exit,
-        Err(End::ReaderGone) => Exit::Yes,
-        Err(End::Failure(failure)) => {
+        Ok(exit) | Err(Abort::Reported(exit)) => exit,
+        Err(Abort::BrokenPipe) => Exit::Yes,
+        Err(Abort::Failure(failure)) => {
             // If standard error is closed too, the exit code still reports the error.
             let _ = out.failure(&failure);
             failure.exit()

@@ -12,7 +12,7 @@ use chinwag_base::{Name, OverlayName};
 use std::path::{Path, PathBuf};
 
 /// Stale files that an error lists; more would bury the hint.
-const PASSED_SHOWN_MAX: usize = 5;
+const STALE_SHOWN_MAX: usize = 5;
 /// Daemons that an error names; a lab has up to 64.
 const NAMED_MAX: usize = 8;
 
@@ -34,7 +34,7 @@ pub(crate) struct Selector {
 /// # Errors
 /// No daemon runs, none fits the flags, or several do and none is the default.
 pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, Failure> {
-    find(selector, runtime)?.ok_or_else(|| none_runs(runtime))
+    find(selector, runtime)?.ok_or_else(|| not_running(runtime))
 }
 
 /// Like [`daemon`], but `None` where no daemon runs.
@@ -47,13 +47,14 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
     }
     let mut running = Vec::new();
     for live in runtime.list_all()? {
-        let (fit, rest): (Vec<Entry>, _) = live.into_iter().partition(|entry| fits(entry, selector));
-        if !fit.is_empty() {
-            return one_of(fit, selector).map(|entry| Some(Client::new(entry.socket)));
+        let (matching, rest): (Vec<Entry>, _) =
+            live.into_iter().partition(|entry| matches_selector(entry, selector));
+        if !matching.is_empty() {
+            return only_or_default(matching, selector).map(|entry| Some(Client::new(entry.socket)));
         }
         running.extend(rest);
     }
-    if running.is_empty() { Ok(None) } else { Err(none_fits(selector, &running)) }
+    if running.is_empty() { Ok(None) } else { Err(no_match(selector, &running)) }
 }
 
 /// The daemon that runs on this data directory, if one does. A directory that is named, by a flag or by the environment
@@ -73,7 +74,7 @@ pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, 
 ///
 /// # Errors
 /// Several daemons without an overlay run, or the runtime directory cannot be read.
-pub(crate) fn find_to_enter(
+pub(crate) fn find_for_init_or_join(
     selector: &Selector,
     data: Option<&Path>,
     runtime: &Runtime,
@@ -86,11 +87,11 @@ pub(crate) fn find_to_enter(
         Err(failure) if failure.kind == Kind::Unreachable => Ok(None),
         Err(failure) if failure.kind == Kind::Ambiguous && selector.overlay.is_none() => {
             let mut free = runtime.list()?.live;
-            free.retain(|entry| entry.overlay.is_none() && fits(entry, selector));
+            free.retain(|entry| entry.overlay.is_none() && matches_selector(entry, selector));
             if free.is_empty() {
                 Ok(None)
             } else {
-                one_of(free, selector).map(|entry| Some(Client::new(entry.socket)))
+                only_or_default(free, selector).map(|entry| Some(Client::new(entry.socket)))
             }
         }
         found => found,
@@ -103,37 +104,38 @@ pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
     running.find(|entry| entry.socket == daemon.socket()).map(|entry| entry.data)
 }
 
-fn fits(entry: &Entry, selector: &Selector) -> bool {
+fn matches_selector(entry: &Entry, selector: &Selector) -> bool {
     selector.name.as_ref().is_none_or(|name| entry.name == *name)
         && selector.overlay.as_ref().is_none_or(|overlay| entry.overlay_name.as_ref() == Some(overlay))
 }
 
 /// The only matching daemon, or the one in the default data directory.
-fn one_of(mut fit: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
-    if fit.len() > 1 {
+fn only_or_default(mut matching: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
+    if matching.len() > 1 {
         let default = daemon::default_dir().ok().and_then(|data| data.canonicalize().ok());
-        match default.and_then(|data| fit.iter().position(|entry| entry.data == data)) {
-            Some(at) => return Ok(fit.swap_remove(at)),
-            None => return Err(several(&fit, selector)),
+        match default.and_then(|data| matching.iter().position(|entry| entry.data == data)) {
+            Some(at) => return Ok(matching.swap_remove(at)),
+            None => return Err(ambiguous(&matching, selector)),
         }
     }
-    Ok(fit.pop().expect("an entry, because the caller has found one"))
+    Ok(matching.pop().expect("an entry, because the caller has found one"))
 }
 
-fn several(fit: &[Entry], selector: &Selector) -> Failure {
-    let first = &fit[0];
+fn ambiguous(matching: &[Entry], selector: &Selector) -> Failure {
+    let first = &matching[0];
     let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
-    let message = format!("{} daemons{of} are running ({}); pick one with -n", fit.len(), names(fit));
+    let message =
+        format!("{} daemons{of} are running ({}); pick one with -n", matching.len(), names(matching));
     let failure = Failure::new(Kind::Ambiguous, message).hint(format!("chinwag -n {} …", first.name));
     // An overlay chooses only if one daemon here belongs to it.
-    let of_overlay = |entry: &Entry| fit.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
+    let of_overlay = |entry: &Entry| matching.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
     match &first.overlay_name {
         Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag -o {overlay} …")),
         _ => failure.hint(format!("export {NAME_ENV}={}", first.name)),
     }
 }
 
-fn none_fits(selector: &Selector, running: &[Entry]) -> Failure {
+fn no_match(selector: &Selector, running: &[Entry]) -> Failure {
     let named = selector.name.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
     let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
     let failure = Failure::new(Kind::Unreachable, format!("no daemon{named}{of} is running"))
@@ -157,7 +159,7 @@ fn names(entries: &[Entry]) -> String {
     names.join(", ")
 }
 
-fn none_runs(runtime: &Runtime) -> Failure {
+fn not_running(runtime: &Runtime) -> Failure {
     let closed = runtime.elsewhere().iter().find_map(|place| match place.check() {
         Err(RuntimeError::Foreign { path, .. }) => Some(path),
         _ => None,
@@ -180,7 +182,7 @@ fn none_runs(runtime: &Runtime) -> Failure {
             n => format!("{looked}: {n} stale files"),
         },
     );
-    for passed in listing.passed.iter().take(PASSED_SHOWN_MAX) {
+    for passed in listing.passed.iter().take(STALE_SHOWN_MAX) {
         failure = failure.because(format!("{}: {}", passed.file, passed.why));
     }
     failure.hint("chinwag up").hint("chinwag lab 3")

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 /// Starts the member `name` with its data directory in `dir`. A new member joins the overlay of `inviter`, or creates
 /// one.
-pub(crate) async fn start(dir: &Path, name: &str, friend: Option<&Handle>) -> Result<Handle, Failure> {
-    let home = dir.join(name);
-    let is_new = !home.join("overlay.toml").exists();
-    let join = match friend {
-        Some(friend) if is_new => Some(JoinBy::Invite(friend.invite(1, Duration::from_secs(60)).await?)),
+pub(crate) async fn start(dir: &Path, name: &str, inviter: Option<&Handle>) -> Result<Handle, Failure> {
+    let data = dir.join(name);
+    let is_new = !data.join("overlay.toml").exists();
+    let join = match inviter {
+        Some(inviter) if is_new => Some(JoinBy::Invite(inviter.invite(1, Duration::from_secs(60)).await?)),
         _ => None,
     };
     if is_new && join.is_none() {
         chinwag_daemon::found(
-            &home,
+            &data,
             "demo".parse().expect("a name of an overlay, because it is one plain word"),
             true,
         )?;
@@ -25,7 +25,7 @@ pub(crate) async fn start(dir: &Path, name: &str, friend: Option<&Handle>) -> Re
     let name = name.parse().expect("a member's name, because the examples have plain ones");
     let here = "127.0.0.1:0".parse().expect("loopback, any port, because that is what it says");
     let runtime_dir = Some(dir.join("run"));
-    Daemon::start(Config { listen: vec![here], join, runtime_dir, ..Config::new(home, name) }).await
+    Daemon::start(Config { listen: vec![here], join, runtime_dir, ..Config::new(data, name) }).await
 }
 
 /// A client of the member `name` whose data directory is in `dir`, over its Unix socket.

@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// `timeout` if too few owners held it in time (some may have stored it); a refusal; or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
-        self.post(paths::DHT_WRITE, request, self.patience(request.timeout_ms)).await
+        self.post(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
     }
 
     /// Reads a DHT cell from a quorum of its owners.
@@ -30,7 +30,7 @@ impl Client {
     /// `no_such_key`, `timeout` if too few owners answered, or a transport error.
     pub async fn dht_cell(&self, key: &str, query: &DhtCellQuery) -> Result<DhtCell, Failure> {
         let path = format!("{}/{}{}", paths::DHT_CELLS, paths::escape(key), paths::query(query));
-        self.get(&path, self.patience(query.timeout_ms)).await
+        self.get(&path, self.timeout_for(query.timeout_ms)).await
     }
 
     /// Looks up the members that store a cell.
@@ -51,7 +51,7 @@ impl Client {
 
     async fn find(&self, path: &str, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
         let query = paths::query(&DhtTimeQuery { timeout_ms });
-        self.get(&format!("{path}{query}"), self.patience(timeout_ms)).await
+        self.get(&format!("{path}{query}"), self.timeout_for(timeout_ms)).await
     }
 
     /// Stores a blob on a quorum of its owners.
@@ -65,7 +65,7 @@ impl Client {
         query: &DhtBlobQuery,
     ) -> Result<DhtBlob, Failure> {
         let path = paths::DHT_BLOBS.to_owned() + &paths::query(query);
-        self.post_body(&path, bytes.into(), BLOB, self.patience(query.timeout_ms)).await
+        self.post_body(&path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
     }
 
     /// Fetches a blob, and verifies its hash.
@@ -76,7 +76,7 @@ impl Client {
         let query = paths::query(&DhtTimeQuery { timeout_ms });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
         let accept = format!("{BLOB}, {JSON}");
-        let bytes = self.get_body(&path, &accept, RECORD_BYTES_MAX, self.patience(timeout_ms)).await?;
+        let bytes = self.get_body(&path, &accept, RECORD_BYTES_MAX, self.timeout_for(timeout_ms)).await?;
         let actual = BlobHash::of(&bytes);
         if actual != hash {
             return Err(Failure::new(Kind::Incompatible, format!("the bytes of blob {hash} are damaged"))

@@ -34,7 +34,7 @@ const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The default timeout for requests on which the daemon doesn't wait.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The margin that the client adds to a timeout that it passes to the daemon.
-const GRACE: Duration = Duration::from_secs(5);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 /// A client of one daemon. It holds no connection and costs nothing to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Client {
     /// An error reply, or a transport error.
     pub async fn convergence(&self, query: ConvergenceQuery) -> Result<Convergence, Failure> {
         let path = paths::CONVERGENCE.to_owned() + &paths::query(&query);
-        self.get(&path, self.patience(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)))).await
+        self.get(&path, self.timeout_for(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)))).await
     }
 
     /// Runs the daemon's diagnostic checks.
@@ -152,7 +152,7 @@ impl Client {
     /// Those of [`Client::cell`].
     pub async fn field(&self, key: &str, field: &[String], query: &CellQuery) -> Result<Cell, Failure> {
         let path = paths::cell(key, field) + &paths::query(query);
-        self.get_cells(&path, self.patience(query.timeout_ms)).await
+        self.get_cells(&path, self.timeout_for(query.timeout_ms)).await
     }
 
     /// Reads one page of cells.
@@ -161,7 +161,7 @@ impl Client {
     /// `timeout` if `after_write` does not become visible in time, or a transport error.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
         let path = paths::CELLS.to_owned() + &paths::query(query);
-        self.get_cells(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
+        self.get_cells(&path, self.timeout_for(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
     /// Lists one page of keys.
@@ -170,7 +170,7 @@ impl Client {
     /// `timeout` if `after_write` does not become visible in time, or a transport error.
     pub async fn keys(&self, query: &KeysQuery) -> Result<Keys, Failure> {
         let path = paths::KEYS.to_owned() + &paths::query(query);
-        self.get(&path, self.patience(query.after_write.as_ref().and(query.timeout_ms))).await
+        self.get(&path, self.timeout_for(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
     /// Applies a write. An unmet wait is not an error: the write is durable, and the reply has `met: false`.
@@ -179,7 +179,7 @@ impl Client {
     /// After an error reply, nothing is written. After a transport error, the write may have been applied.
     pub async fn write(&self, request: &WriteRequest) -> Result<WriteReply, Failure> {
         let wait_ms = request.timeout_ms.or(request.wait.map(|_| chinwag_base::limits::WAIT_DEFAULT_MS));
-        self.post(paths::WRITE, request, self.patience(wait_ms)).await
+        self.post(paths::WRITE, request, self.timeout_for(wait_ms)).await
     }
 
     /// Creates an overlay.
@@ -203,7 +203,7 @@ impl Client {
     /// # Errors
     /// `has_overlay`, `has_keys`, an `invite_*`, or a transport error.
     pub async fn join(&self, request: &JoinRequest) -> Result<JoinReply, Failure> {
-        self.post(paths::JOIN, request, self.patience(request.timeout_ms)).await
+        self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
     }
 
     /// Makes the daemon hand over its data, leave the overlay and exit. It replies before it exits. Dropping the future
@@ -249,8 +249,8 @@ impl Client {
         Ok(self.get_body(path, request::JSON, bytes_max, self.timeout).await?.into())
     }
 
-    fn patience(&self, waits_ms: Option<u64>) -> Duration {
-        waits_ms.map_or(self.timeout, |ms| Duration::from_millis(ms).saturating_add(GRACE))
+    fn timeout_for(&self, wait_ms: Option<u64>) -> Duration {
+        wait_ms.map_or(self.timeout, |ms| Duration::from_millis(ms).saturating_add(TIMEOUT_MARGIN))
     }
 
     fn unreachable(&self, error: &std::io::Error) -> Failure {

@@ -21,33 +21,33 @@ const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 pub(super) const JSON: &str = "application/json";
 
 impl Client {
-    pub(super) async fn get<T>(&self, path: &str, patience: Duration) -> Result<T, Failure>
+    pub(super) async fn get<T>(&self, path: &str, timeout: Duration) -> Result<T, Failure>
     where
         T: Schema + DeserializeOwned,
     {
-        parse(&self.get_body(path, JSON, REPLY_BYTES_MAX, patience).await?)
+        parse(&self.get_body(path, JSON, REPLY_BYTES_MAX, timeout).await?)
     }
 
     /// Like `get`, for a reply with cells: one cell can be as large as the whole state.
-    pub(super) async fn get_cells<T>(&self, path: &str, patience: Duration) -> Result<T, Failure>
+    pub(super) async fn get_cells<T>(&self, path: &str, timeout: Duration) -> Result<T, Failure>
     where
         T: Schema + DeserializeOwned,
     {
-        parse(&self.get_body(path, JSON, chinwag_base::limits::CELL_JSON_BYTES_MAX, patience).await?)
+        parse(&self.get_body(path, JSON, chinwag_base::limits::CELL_JSON_BYTES_MAX, timeout).await?)
     }
 
     pub(super) async fn post<T>(
         &self,
         path: &str,
         body: &impl Serialize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<T, Failure>
     where
         T: Schema + DeserializeOwned,
     {
         let body = serde_json::to_vec(body)
             .expect("a request encodes, because its maps have text for keys and its types never fail");
-        self.post_body(path, body.into(), JSON, patience).await
+        self.post_body(path, body.into(), JSON, timeout).await
     }
 
     /// Posts a body of this content type.
@@ -56,14 +56,15 @@ impl Client {
         path: &str,
         body: Bytes,
         content: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<T, Failure>
     where
         T: Schema + DeserializeOwned,
     {
-        let reply =
-            async { whole(self.send(Method::POST, path, body, content, JSON).await?, REPLY_BYTES_MAX).await };
-        parse(&within(patience, reply).await?)
+        let reply = async {
+            read_body(self.send(Method::POST, path, body, content, JSON).await?, REPLY_BYTES_MAX).await
+        };
+        parse(&with_timeout(timeout, reply).await?)
     }
 
     /// Gets an unparsed body of at most `bytes_max` bytes.
@@ -72,16 +73,18 @@ impl Client {
         path: &str,
         accept: &str,
         bytes_max: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, Failure> {
-        let reply =
-            async { whole(self.send(Method::GET, path, Bytes::new(), JSON, accept).await?, bytes_max).await };
-        within(patience, reply).await
+        let reply = async {
+            read_body(self.send(Method::GET, path, Bytes::new(), JSON, accept).await?, bytes_max).await
+        };
+        with_timeout(timeout, reply).await
     }
 
     /// Opens a stream of server-sent events. Only the opening has a time limit.
     pub(super) async fn open(&self, path: &str) -> Result<Incoming, Failure> {
-        within(self.timeout, self.send(Method::GET, path, Bytes::new(), JSON, "text/event-stream")).await
+        with_timeout(self.timeout, self.send(Method::GET, path, Bytes::new(), JSON, "text/event-stream"))
+            .await
     }
 
     /// Sends a request, and returns the reply's body unless the daemon refuses.
@@ -94,8 +97,9 @@ impl Client {
         accept: &str,
     ) -> Result<Incoming, Failure> {
         let stream = LocalStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|e| gone(&e))?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(|e| connection_lost(&e))?;
         // The task ends when the reply is read or dropped. Its errors surface in the reply.
         tokio::spawn(connection);
         let mut request =
@@ -107,30 +111,37 @@ impl Client {
         let request = request.body(Full::new(body)).map_err(|e| {
             Failure::new(Kind::BadRequest, format!("{path} is not a valid request")).because(e.to_string())
         })?;
-        let response = sender.send_request(request).await.map_err(|e| gone(&e))?;
-        if response.status().is_success() { Ok(response.into_body()) } else { Err(refusal(response).await) }
+        let response = sender.send_request(request).await.map_err(|e| connection_lost(&e))?;
+        if response.status().is_success() {
+            Ok(response.into_body())
+        } else {
+            Err(error_reply(response).await)
+        }
     }
 }
 
 /// The daemon ended, or closed the connection, before it had answered.
-pub(super) fn gone(error: &dyn std::fmt::Display) -> Failure {
+pub(super) fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Kind::Gone, "chinwagd ended, or closed the connection, before it answered")
         .because(error.to_string())
 }
 
-async fn within<T>(patience: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::time::timeout(patience, work).await.unwrap_or_else(|_| {
+async fn with_timeout<T>(
+    timeout: Duration,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
         Err(Failure::new(
             Kind::Timeout,
-            format!("chinwagd did not answer within {} s", patience.as_secs_f64()),
+            format!("chinwagd did not answer within {} s", timeout.as_secs_f64()),
         ))
     })
 }
 
 /// Parses an error reply; `incompatible` if the body isn't one.
-async fn refusal(response: Response<Incoming>) -> Failure {
+async fn error_reply(response: Response<Incoming>) -> Failure {
     let status = response.status();
-    match whole(response.into_body(), REPLY_BYTES_MAX).await {
+    match read_body(response.into_body(), REPLY_BYTES_MAX).await {
         Err(failure) => failure,
         Ok(body) => parse::<Failure>(&body).unwrap_or_else(|_| {
             Failure::new(Kind::Incompatible, "the reply does not come from a chinwagd")
@@ -139,13 +150,13 @@ async fn refusal(response: Response<Incoming>) -> Failure {
     }
 }
 
-async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
+async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => {
             Err(Failure::new(Kind::TooLarge, format!("the reply has more than {bytes_max} bytes")))
         }
-        Err(error) => Err(gone(&error)),
+        Err(error) => Err(connection_lost(&error)),
     }
 }
 

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_lines_up_to_an_empty_one() {
+    fn an_empty_line_ends_an_event() {
         assert_eq!(all("event: change\ndata: {}\n\n"), [event("change", "{}")]);
         assert_eq!(all("data: a\ndata:b\ndata\n\n"), [event("", "a\nb\n")]);
         assert_eq!(all("event: x\n\ndata: y\n\n"), [event("", "y")], "no data, no event, no name left");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_ids_and_unknown_fields_are_passed_over() {
+    fn comments_ids_and_unknown_fields_are_ignored() {
         assert_eq!(all(": alive\n\nid: 7\nretry: 3\nflux: x\ndata: a\n\n"), [event("", "a")]);
     }
 
@@ -123,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn where_the_bytes_are_cut_does_not_matter(
+        fn split_input_yields_the_same_events(
             text in "(data|event|id|:|: |x|\r|\n|\n\n){0,40}",
             cut in 0usize..64,
         ) {
@@ -135,7 +135,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_taken(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn the_parser_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Parser::new().feed(&bytes);
         }
     }

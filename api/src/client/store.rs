@@ -9,10 +9,10 @@ use chinwag_base::NodeId;
 use std::time::Duration;
 
 /// The timeout for reading or rewriting a whole store. A gigabyte on a slow disk takes minutes.
-const STORE_WITHIN: Duration = Duration::from_secs(600);
+const STORE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timeout for reading all blobs, of which a daemon may have 64 GiB.
-const BLOBS_WITHIN: Duration = Duration::from_secs(3_600);
+const BLOBS_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 impl Client {
     /// Verifies the store on disk, and compares it with the daemon's state.
@@ -21,8 +21,8 @@ impl Client {
     /// `storage` if the store can't be read, or a transport error.
     pub async fn check(&self, query: &CheckQuery) -> Result<Check, Failure> {
         let path = paths::CHECK.to_owned() + &paths::query(query);
-        let within = if query.blobs { BLOBS_WITHIN } else { STORE_WITHIN };
-        self.get(&path, self.timeout.max(within)).await
+        let timeout = if query.blobs { BLOBS_TIMEOUT } else { STORE_TIMEOUT };
+        self.get(&path, self.timeout.max(timeout)).await
     }
 
     /// Checkpoints the state and compacts the store's file.
@@ -30,7 +30,7 @@ impl Client {
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
     pub async fn compact(&self) -> Result<Compacted, Failure> {
-        self.post(paths::COMPACT, &serde_json::Map::new(), self.timeout.max(STORE_WITHIN)).await
+        self.post(paths::COMPACT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
     /// Writes all keys to a snapshot in the daemon's data directory, unless the newest one has the same content.
@@ -38,7 +38,7 @@ impl Client {
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
     pub async fn snapshot(&self) -> Result<SnapshotTaken, Failure> {
-        self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_WITHIN)).await
+        self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
     /// Cuts a daemon of a lab off from these members, and from no others.

@@ -1,6 +1,6 @@
 //! Streams of a daemon's changes and events.
 
-use super::request::{gone, parse};
+use super::request::{connection_lost, parse};
 use super::{Client, sse};
 use crate::cell::Cell;
 use crate::event::{self, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchQuery, Watched};
@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 
 /// An item that can be decoded from a server-sent event.
-pub trait Told: Sized {
+pub trait StreamItem: Sized {
     /// Reads the server-sent event of this name; `None` for a name that this build does not know.
     ///
     /// # Errors
@@ -20,7 +20,7 @@ pub trait Told: Sized {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure>;
 }
 
-impl Told for Watched {
+impl StreamItem for Watched {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure> {
         Ok(Some(match name {
             event::READY => Watched::Ready(parse::<Ready>(data.as_bytes())?),
@@ -43,7 +43,7 @@ pub enum Heard {
     Reset(Reset),
 }
 
-impl Told for Heard {
+impl StreamItem for Heard {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure> {
         Ok(Some(match name {
             event::READY => Heard::Ready(parse::<Ready>(data.as_bytes())?),
@@ -59,8 +59,8 @@ impl Told for Heard {
 pub struct Stream<T> {
     body: Incoming,
     parser: sse::Parser,
-    waiting: VecDeque<sse::Event>,
-    told: PhantomData<fn() -> T>,
+    pending: VecDeque<sse::Event>,
+    item: PhantomData<fn() -> T>,
 }
 
 /// The changes of some keys.
@@ -108,33 +108,33 @@ impl Client {
     }
 }
 
-impl<T: Told> Stream<T> {
+impl<T: StreamItem> Stream<T> {
     fn of(body: Incoming) -> Self {
-        Stream { body, parser: sse::Parser::new(), waiting: VecDeque::new(), told: PhantomData }
+        Stream { body, parser: sse::Parser::new(), pending: VecDeque::new(), item: PhantomData }
     }
 
     /// Returns the next item. It is cancel-safe.
     ///
     /// # Errors
-    /// `gone` when the stream ends, because a running daemon never ends it.
+    /// `connection_lost` when the stream ends, because a running daemon never ends it.
     pub async fn next(&mut self) -> Result<T, Failure> {
         loop {
-            while let Some(event) = self.waiting.pop_front() {
-                if let Some(told) = T::read(&event.name, &event.data)? {
-                    return Ok(told);
+            while let Some(event) = self.pending.pop_front() {
+                if let Some(item) = T::read(&event.name, &event.data)? {
+                    return Ok(item);
                 }
             }
             let frame = match self.body.frame().await {
                 Some(Ok(frame)) => frame,
-                Some(Err(error)) => return Err(gone(&error)),
-                None => return Err(gone(&"it closed the stream")),
+                Some(Err(error)) => return Err(connection_lost(&error)),
+                None => return Err(connection_lost(&"it closed the stream")),
             };
             if let Some(bytes) = frame.data_ref() {
                 let events = self.parser.feed(bytes).map_err(|e| {
                     Failure::new(Kind::Incompatible, "the stream does not come from a chinwagd")
                         .because(e.to_string())
                 })?;
-                self.waiting.extend(events);
+                self.pending.extend(events);
             }
         }
     }

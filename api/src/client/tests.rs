@@ -6,7 +6,7 @@ use crate::{
     Change, Content, Count, Failure as F, Outcome, Position, Ready, Reset, Token, Wait, Watched, What,
     WriteOp, to_json,
 };
-use chinwag_fake::{Fake, Says};
+use chinwag_fake::{Fake, FakeResponse};
 
 fn socket() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
@@ -35,18 +35,18 @@ fn change(key: &str) -> Change {
 }
 
 #[tokio::test]
-async fn a_read_asks_for_the_escaped_key() {
+async fn a_read_escapes_the_key_in_its_path() {
     let (_dir, socket) = socket();
     let cell = Cell::new("a/b c", Content::Counter { count: Count(42) });
     let reply = cell.clone();
-    let fake = Fake::listen(&socket, move |_| Says::yes(&reply));
+    let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&reply));
     let query = CellQuery { siblings: true, after: Some(Token("t+1".into())), timeout_ms: Some(50) };
     assert_eq!(Client::new(&socket).cell("a/b c", &query).await, Ok(cell));
-    assert_eq!(fake.asked()[0].path, "/v1/cells/a%2Fb%20c?siblings&after=t%2B1&timeout_ms=50");
+    assert_eq!(fake.requests()[0].path, "/v1/cells/a%2Fb%20c?siblings&after=t%2B1&timeout_ms=50");
 }
 
 #[tokio::test]
-async fn a_write_is_posted_as_the_contract_says() {
+async fn a_write_is_posted_as_json() {
     let (_dir, socket) = socket();
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
     let reply = WriteReply {
@@ -58,47 +58,47 @@ async fn a_write_is_posted_as_the_contract_says() {
         after_ms: 94.0,
         results,
     };
-    let said = reply.clone();
-    let fake = Fake::listen(&socket, move |_| Says::yes(&said));
+    let response = reply.clone();
+    let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
     let ops = vec![WriteOp::Incr { key: "n".into(), by: 2 }.into()];
     let request = WriteRequest { ops, wait: Some(Wait::All), timeout_ms: None };
     assert_eq!(Client::new(&socket).write(&request).await, Ok(reply));
-    let asked = &fake.asked()[0];
-    assert_eq!((asked.method.as_str(), asked.path.as_str()), ("POST", "/v1/write"));
-    assert_eq!(asked.body, r#"{"ops":[{"op":"incr","key":"n","by":2}],"wait":"all"}"#);
+    let request = &fake.requests()[0];
+    assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/v1/write"));
+    assert_eq!(request.body, r#"{"ops":[{"op":"incr","key":"n","by":2}],"wait":"all"}"#);
 }
 
 #[tokio::test]
-async fn a_refusal_is_passed_on_in_the_daemons_words() {
+async fn an_error_reply_is_returned_unchanged() {
     let (_dir, socket) = socket();
     let refusal = F::new(Kind::WrongKind, "`visits` is a counter").hint("chinwag get visits");
-    let said = refusal.clone();
-    let _fake = Fake::listen(&socket, move |_| Says::no(&said));
+    let response = refusal.clone();
+    let _fake = Fake::listen(&socket, move |_| FakeResponse::error(&response));
     assert_eq!(Client::new(&socket).keys(&KeysQuery::default()).await, Err(refusal));
 }
 
 #[tokio::test]
-async fn every_way_not_to_answer_is_told_apart() {
+async fn each_transport_error_has_its_own_kind() {
     let (_dir, socket) = socket();
     let client = Client::new(&socket).with_timeout(Duration::from_millis(100));
     let kind = |result: Result<Status, F>| result.unwrap_err().kind;
     assert_eq!(kind(client.status().await), Kind::Unreachable, "no socket");
 
     let ways = [
-        (Says::Silence, Kind::Timeout),
-        (Says::Raw(Vec::new()), Kind::Gone),
-        (Says::Raw(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{".to_vec()), Kind::Gone),
-        (Says::Raw(b"SSH-2.0-OpenSSH\r\n".to_vec()), Kind::Gone),
-        (Says::Reply(200, "{".into()), Kind::Incompatible),
-        (Says::Reply(200, r#"{"schema":"chinwag.status/2"}"#.into()), Kind::Incompatible),
-        (Says::Reply(200, r#"{"schema":"chinwag.status/1"}"#.into()), Kind::Incompatible),
-        (Says::Reply(500, "<html>".into()), Kind::Incompatible),
+        (FakeResponse::Hang, Kind::Timeout),
+        (FakeResponse::Raw(Vec::new()), Kind::Gone),
+        (FakeResponse::Raw(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{".to_vec()), Kind::Gone),
+        (FakeResponse::Raw(b"SSH-2.0-OpenSSH\r\n".to_vec()), Kind::Gone),
+        (FakeResponse::Reply(200, "{".into()), Kind::Incompatible),
+        (FakeResponse::Reply(200, r#"{"schema":"chinwag.status/2"}"#.into()), Kind::Incompatible),
+        (FakeResponse::Reply(200, r#"{"schema":"chinwag.status/1"}"#.into()), Kind::Incompatible),
+        (FakeResponse::Reply(500, "<html>".into()), Kind::Incompatible),
     ];
-    for (says, expected) in ways {
+    for (respond, expected) in ways {
         let _ = std::fs::remove_file(&socket);
-        let said = says.clone();
-        let _fake = Fake::listen(&socket, move |_| said.clone());
-        assert_eq!(kind(client.status().await), expected, "{says:?}");
+        let response = respond.clone();
+        let _fake = Fake::listen(&socket, move |_| response.clone());
+        assert_eq!(kind(client.status().await), expected, "{respond:?}");
     }
     // The last fake has ended, and its socket file remains.
     tokio::task::yield_now().await;
@@ -106,7 +106,7 @@ async fn every_way_not_to_answer_is_told_apart() {
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_an_error_when_the_daemon_goes_away() {
+async fn a_watch_fails_when_the_daemon_disconnects() {
     let (_dir, socket) = socket();
     let ready = Ready { name: "alpha".into(), position: None };
     let text = format!(
@@ -115,7 +115,7 @@ async fn a_watch_ends_with_an_error_when_the_daemon_goes_away() {
         sse("change", &change("a")),
         sse("change", &change("b"))
     );
-    let fake = Fake::listen(&socket, move |_| Says::Stream(text.clone()));
+    let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
     let mut watch = Client::new(&socket).watch(Some("gr*")).await.unwrap();
     assert_eq!(watch.next().await, Ok(Watched::Ready(ready)));
     assert_eq!(watch.next().await, Ok(Watched::Change(change("a"))));
@@ -125,46 +125,46 @@ async fn a_watch_ends_with_an_error_when_the_daemon_goes_away() {
         "names of later versions are passed over"
     );
     assert_eq!(watch.next().await.unwrap_err().kind, Kind::Gone);
-    assert_eq!(fake.asked()[0].path, "/v1/watch?pattern=gr%2A");
+    assert_eq!(fake.requests()[0].path, "/v1/watch?pattern=gr%2A");
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_after_a_position() {
+async fn a_watch_resumes_after_a_position() {
     let (_dir, socket) = socket();
     let cell = Cell::new("k", Content::Counter { count: Count(1) });
     let reset = Reset { message: "too far back".into() };
     let text = format!("{}{}", sse("reset", &reset), sse("cell", &cell));
-    let fake = Fake::listen(&socket, move |_| Says::Stream(text.clone()));
+    let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
     let client = Client::new(&socket);
     let mut watch = client.watch_after(Some("k"), Some(&Position("7.1".into()))).await.unwrap();
     assert_eq!(watch.next().await, Ok(Watched::Reset(reset)));
     assert_eq!(watch.next().await, Ok(Watched::Cell(cell)));
-    assert_eq!(fake.asked()[0].path, "/v1/watch?pattern=k&after=7.1");
+    assert_eq!(fake.requests()[0].path, "/v1/watch?pattern=k&after=7.1");
 }
 
 #[tokio::test]
-async fn a_stream_that_is_not_chinwags_is_refused() {
+async fn a_stream_with_malformed_data_is_incompatible() {
     let (_dir, socket) = socket();
-    let _fake = Fake::listen(&socket, |_| Says::Stream("event: event\ndata: [1]\n\n".into()));
+    let _fake = Fake::listen(&socket, |_| FakeResponse::Stream("event: event\ndata: [1]\n\n".into()));
     let mut events = Client::new(&socket).events().await.unwrap();
     let heard: Result<Heard, F> = events.next().await;
     assert_eq!(heard.unwrap_err().kind, Kind::Incompatible);
 }
 
 #[tokio::test]
-async fn pages_of_cells_are_followed_by_their_next() {
+async fn a_cells_request_encodes_its_paging_query() {
     let (_dir, socket) = socket();
     let cell = Cell::new("a", Content::Counter { count: Count(1) });
     let page = Cells { cells: vec![cell], next: Some("a".into()) };
-    let said = page.clone();
-    let fake = Fake::listen(&socket, move |_| Says::yes(&said));
+    let response = page.clone();
+    let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
     let after = Some("a/b".into());
     let (after_write, timeout_ms) = (Some(Token("t,u".into())), Some(9));
     let prefix = Some("a/".into());
     let query = CellsQuery { prefix, siblings: true, limit: Some(1), after, after_write, timeout_ms };
     assert_eq!(Client::new(&socket).cells(&query).await, Ok(page));
     assert_eq!(
-        fake.asked()[0].path,
+        fake.requests()[0].path,
         "/v1/cells?prefix=a%2F&siblings&limit=1&after=a%2Fb&after_write=t%2Cu&timeout_ms=9"
     );
 }

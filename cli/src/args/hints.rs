@@ -28,7 +28,7 @@ const SUBCOMMANDS: [(&[&str], &str); 19] = [
 ];
 
 /// Adds a hint to a usage error, if one is known.
-pub(crate) fn explained(mut error: clap::Error) -> clap::Error {
+pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
     if let Some(hint) = hint(&error) {
         // A name that only looks similar would distract.
         error.remove(ContextKind::SuggestedSubcommand);
@@ -78,14 +78,14 @@ mod tests {
     use super::*;
     use crate::args::Cli;
 
-    fn says(line: &str) -> String {
+    fn error_text(line: &str) -> String {
         let error = Cli::grouped().try_get_matches_from(line.split(' ')).unwrap_err();
         assert_eq!(error.exit_code(), 2, "{line}");
-        explained(error).to_string()
+        with_hint(error).to_string()
     }
 
     #[test]
-    fn a_guess_gets_the_command_that_is_meant() {
+    fn an_unknown_subcommand_suggests_the_right_one() {
         for (line, hint) in [
             ("chinwag events", "tip: chinwag logs -f"),
             ("chinwag ps", "tip: chinwag status"),
@@ -93,15 +93,15 @@ mod tests {
             ("chinwag rm greeting", "a whole key: chinwag del KEY"),
             ("chinwag members --watch", "tip: watch -n 1 chinwag members"),
         ] {
-            assert!(says(line).contains(hint), "{}", says(line));
+            assert!(error_text(line).contains(hint), "{}", error_text(line));
         }
-        assert!(says("chinwag stauts").contains("'status'"), "clap's own suggestion stays");
-        let list = says("chinwag lst");
+        assert!(error_text("chinwag stauts").contains("'status'"), "clap's own suggestion stays");
+        let list = error_text("chinwag lst");
         assert!(list.contains("'ls'") && list.contains("'list'") && !list.contains("'stop'"), "{list}");
     }
 
     #[test]
-    fn a_name_with_a_hint_is_no_command() {
+    fn hints_replace_only_unknown_subcommands_and_name_real_ones() {
         let command = Cli::grouped();
         for (names, hint) in SUBCOMMANDS {
             for name in names {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn common_names_of_other_tools_work() {
+    fn common_aliases_parse() {
         for line in [
             "chinwag ls",
             "chinwag list app/*",

@@ -4,7 +4,7 @@ mod hints;
 
 use crate::commands;
 use crate::context::Global;
-use crate::invocation::Called;
+use crate::invocation::Invocation;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 /// Ask a chinwag daemon, or run one.
@@ -113,9 +113,9 @@ const GROUPS: [(&str, &[&str]); 6] = [
 impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
-        let matches = Cli::grouped().try_get_matches().unwrap_or_else(|error| hints::explained(error).exit());
+        let matches = Cli::grouped().try_get_matches().unwrap_or_else(|error| hints::with_hint(error).exit());
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        cli.global.called = Called::new(&matches);
+        cli.global.invocation = Invocation::new(&matches);
         cli
     }
 
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_is_sound() {
+    fn the_clap_definition_is_valid() {
         Cli::grouped().debug_assert();
     }
 
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overlay_chooses_a_daemon_and_is_not_the_one_to_found() {
+    fn the_overlay_flag_is_distinct_from_the_argument_of_init() {
         let overlay = |line: &str| parse(line).unwrap().global.overlay.map(|overlay| overlay.to_string());
         assert_eq!(overlay("chinwag -o home status").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag status --overlay=home").as_deref(), Some("home"));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn up_has_a_name_of_its_own() {
+    fn up_takes_its_own_name_flag() {
         let cli = parse("chinwag up --name ada --data /tmp/x --detach").unwrap();
         let Command::Up(up) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!(up.daemon.name.unwrap().as_str(), "ada");

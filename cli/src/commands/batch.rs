@@ -1,6 +1,6 @@
 use super::write::{self, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::input::{Line, Lines, at_line};
 use crate::render::output::Output;
 use crate::render::text;
@@ -45,7 +45,7 @@ pub(crate) struct BatchArgs {
 }
 
 impl BatchArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (ops, numbers) = self.read(&mut context.out)?;
         let reply = write::send(&client, &self.wait.request(ops.clone())).await;
@@ -57,10 +57,11 @@ impl BatchArgs {
             for (result, op) in reply.results.iter().zip(&ops) {
                 context.out.line(&write::outcome(result, op))?;
             }
-            let summary = format!("{} · {}", text::count(ops.len() as u64, "operation"), write::held(&reply));
+            let summary =
+                format!("{} · {}", text::count(ops.len() as u64, "operation"), write::replication(&reply));
             context.out.line(&summary)?;
         }
-        self.wait.judged(&reply)?;
+        self.wait.check_met(&reply)?;
         Ok(Exit::Yes)
     }
 

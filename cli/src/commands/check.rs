@@ -1,6 +1,6 @@
 use super::doctor;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::{daemon, select};
 use chinwag_api::{Check, CheckQuery, Exit, Failure, Kind};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let check = self.check(context).await?;
         let exit = if check.healthy { Exit::Yes } else { Exit::No };
         if context.out.json(&check)? {

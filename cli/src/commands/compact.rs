@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text::{count, list};
 use chinwag_api::{Compacted, Exit, human};
 
@@ -11,7 +11,7 @@ use chinwag_api::{Compacted, Exit, human};
 pub(crate) struct CompactArgs {}
 
 impl CompactArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let compacted = context.client()?.compact().await?;
         if !context.out.json(&compacted)? {
             context.out.line(&summary(&compacted))?;
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_was_given_back_and_what_is_kept_for_whom() {
+    fn the_summary_has_freed_bytes_and_retained_log_entries() {
         let of = |before_bytes, after_bytes, log_entries, log_for: &[&str]| {
             let log_for = log_for.iter().map(|name| (*name).to_owned()).collect();
             summary(&Compacted { before_bytes, after_bytes, log_entries, log_for })

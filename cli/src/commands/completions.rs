@@ -1,6 +1,6 @@
 use crate::complete::REQUEST_ENV;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::Exit;
 use clap_complete::env::Shells;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(crate) struct CompletionsArgs {
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 impl CompletionsArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let called = std::env::args_os().next().unwrap_or_default();
         let script = script(&self.shell, &program(&called.to_string_lossy()))?;
         context.out.raw(&script)?;
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_script_runs_the_program_with_the_request() {
+    fn each_completion_script_calls_the_program_with_the_request_variable() {
         for shell in SHELLS {
             let script = String::from_utf8(script(shell, "/opt/chinwag").unwrap()).unwrap();
             assert!(script.contains(REQUEST_ENV) && script.contains("/opt/chinwag"), "{shell}: {script}");

@@ -1,13 +1,13 @@
-use super::write::{self, IfArgs, PlaceArgs, WaitArgs};
+use super::write::{self, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{CellKind, Exit, WriteOp};
 
 /// Delete a key
 #[derive(Debug, clap::Args)]
 pub(crate) struct DelArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     /// Delete only this type, where several were written concurrently
     #[arg(long, value_enum, value_name = "TYPE")]
     kind: Option<Type>,
@@ -28,7 +28,7 @@ enum Type {
 }
 
 impl DelArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let kind = self.kind.map(|kind| match kind {
             Type::Register => CellKind::Register,
             Type::Counter => CellKind::Counter,
@@ -36,7 +36,7 @@ impl DelArgs {
             Type::Flag => CellKind::Flag,
             Type::Map => CellKind::Map,
         });
-        let operation = self.condition.on(self.place.write(|key| WriteOp::Del { key, kind }));
-        write::one(context, operation, &self.wait).await
+        let operation = self.condition.apply(self.target.write(|key| WriteOp::Del { key, kind }));
+        write::run_one(context, operation, &self.wait).await
     }
 }

@@ -1,7 +1,7 @@
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::text::{Side, count, thousands};
+use crate::exit::Abort;
+use crate::render::text::{Align, count, thousands};
 use chinwag_api::{Diff, Exit};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
@@ -21,7 +21,7 @@ pub(crate) struct DiffArgs {
 }
 
 impl DiffArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let diff = context.client()?.diff(&self.member).await?;
         let exit = if diff.in_step { Exit::Yes } else { Exit::No };
         if context.out.json(&diff)? {
@@ -39,7 +39,7 @@ impl DiffArgs {
         if rows.is_empty() {
             return Ok(exit);
         }
-        context.out.table(&[("KEY", Side::Left), ("WRITES", Side::Right)], &rows, |_| None)?;
+        context.out.table(&[("KEY", Align::Left), ("WRITES", Align::Right)], &rows, |_| None)?;
         match diff.keys.len().saturating_sub(SHOWN_MAX) as u64 + diff.more_keys {
             0 => {}
             more => context.out.line(&format!("… and {} more", count(more, "key")))?,
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn both_directions_are_shown() {
+    fn a_diff_shows_missing_writes_in_both_directions() {
         let alpha = DiffWriter { name: "alpha".into(), id: diff().id, writes: 1 };
         let both = Diff { they_lack: 1_204, beyond_log: 4, we_lack: vec![alpha], ..diff() };
         assert_eq!(

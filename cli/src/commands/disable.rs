@@ -1,6 +1,6 @@
-use super::write::{self, IfArgs, PlaceArgs, WaitArgs};
+use super::write::{self, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, WriteOp};
 
 /// Switch a flag off
@@ -9,7 +9,7 @@ use chinwag_api::{Exit, WriteOp};
 #[derive(Debug, clap::Args)]
 pub(crate) struct DisableArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     #[command(flatten)]
     condition: IfArgs,
     #[command(flatten)]
@@ -17,8 +17,8 @@ pub(crate) struct DisableArgs {
 }
 
 impl DisableArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let operation = self.condition.on(self.place.write(|key| WriteOp::Disable { key }));
-        write::one(context, operation, &self.wait).await
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let operation = self.condition.apply(self.target.write(|key| WriteOp::Disable { key }));
+        write::run_one(context, operation, &self.wait).await
     }
 }

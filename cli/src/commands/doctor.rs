@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, count, list};
 use crate::{daemon, select};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The timeout for a daemon's reply. One that is only slow needs much less.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Find problems, and say what to do about each
 ///
@@ -25,7 +25,7 @@ pub(crate) struct DoctorArgs {
 }
 
 impl DoctorArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let report = self.examine(context).await?;
         let exit = if report.healthy { Exit::Yes } else { Exit::No };
         if context.out.json(&report)? {
@@ -54,7 +54,7 @@ impl DoctorArgs {
             let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
             daemon::check_utf8(&data)?;
             findings.push(no_daemon(&data, self.data.is_some()));
-            return Ok(without(None, data, findings));
+            return Ok(offline_report(None, data, findings));
         };
         match client.doctor().await {
             Ok(report) => {
@@ -66,7 +66,7 @@ impl DoctorArgs {
                 let entry = listing.live.into_iter().find(|entry| entry.socket == client.socket());
                 let Some(entry) = entry else { return Err(failure) };
                 // `running` has reported that it does not answer.
-                Ok(without(Some(entry.name.to_string()), entry.data, findings))
+                Ok(offline_report(Some(entry.name.to_string()), entry.data, findings))
             }
             Err(failure) => Err(failure),
         }
@@ -86,7 +86,7 @@ fn no_daemon(data: &Path, is_named: bool) -> Finding {
 }
 
 /// A report without the findings of a running daemon.
-fn without(name: Option<String>, data: PathBuf, mut findings: Vec<Finding>) -> Doctor {
+fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding>) -> Doctor {
     findings.extend(daemon::examine(&data));
     Doctor::new(name, data, findings)
 }
@@ -98,7 +98,7 @@ pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::
         show(context, finding, width)?;
     }
     let problems = findings.iter().filter(|finding| finding.verdict.needs_action()).count() as u64;
-    context.out.say(&match problems {
+    context.out.note(&match problems {
         0 => "No problems found.".to_owned(),
         1 => "1 problem needs attention.".to_owned(),
         n => format!("{} need attention.", count(n, "problem")),
@@ -117,7 +117,7 @@ fn show(context: &mut Context, finding: &Finding, width: usize) -> std::io::Resu
     context.out.line(&format!("{sign} {check:<width$}  {}", printable(&finding.message)))?;
     if !finding.tries.is_empty() {
         let tries: Vec<String> =
-            finding.tries.iter().map(|hint| context.out.spell(&printable(hint))).collect();
+            finding.tries.iter().map(|hint| context.out.localize_hint(&printable(hint))).collect();
         context.out.line(&format!("  {:<width$}  try: {}", "", tries.join("    or: ")))?;
     }
     Ok(())
@@ -149,7 +149,7 @@ async fn running(listing: &Listing) -> Vec<Finding> {
     let mut answer = Vec::new();
     let mut findings = Vec::new();
     for entry in &listing.live {
-        let client = Client::new(&entry.socket).with_timeout(ANSWER_WITHIN);
+        let client = Client::new(&entry.socket).with_timeout(REPLY_TIMEOUT);
         match client.version().await {
             Ok(_) => answer.push(entry.name.to_string()),
             Err(failure) => findings.push(Finding::bad(

@@ -1,6 +1,6 @@
-use super::write::{self, IfArgs, LendArgs, PlaceArgs, WaitArgs};
+use super::write::{self, ExpiryArgs, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, WriteOp};
 
 /// Switch a flag on
@@ -9,9 +9,9 @@ use chinwag_api::{Exit, WriteOp};
 #[derive(Debug, clap::Args)]
 pub(crate) struct EnableArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     #[command(flatten)]
-    lend: LendArgs,
+    expiry: ExpiryArgs,
     #[command(flatten)]
     condition: IfArgs,
     #[command(flatten)]
@@ -19,8 +19,8 @@ pub(crate) struct EnableArgs {
 }
 
 impl EnableArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let operation = self.lend.lend(self.place.write(|key| WriteOp::Enable { key }));
-        write::one(context, self.condition.on(operation), &self.wait).await
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let operation = self.expiry.apply(self.target.write(|key| WriteOp::Enable { key }));
+        write::run_one(context, self.condition.apply(operation), &self.wait).await
     }
 }

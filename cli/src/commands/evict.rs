@@ -3,7 +3,7 @@ mod offline;
 use super::root;
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
@@ -42,7 +42,7 @@ pub(crate) struct EvictArgs {
 }
 
 impl EvictArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let Some(member) = self.member.clone() else {
             let time = self.offline_for.expect("a time, because clap requires it without a member");
             return offline::evict(context, time, self.yes, self.dry_run).await;
@@ -70,7 +70,7 @@ impl EvictArgs {
                 }
                 return Ok(Exit::Yes);
             }
-            if !self.yes && !ask(context, &plan)? {
+            if !self.yes && !confirm(context, &plan)? {
                 return Ok(Exit::No);
             }
         }
@@ -80,7 +80,7 @@ impl EvictArgs {
             return Ok(Exit::Yes);
         }
         if self.yes && !evicted.renewed.is_empty() {
-            context.out.say(&describe(&evicted))?;
+            context.out.note(&describe(&evicted))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
         context.out.done(&format!(
@@ -95,25 +95,25 @@ impl EvictArgs {
 
 fn describe(plan: &Evicted) -> String {
     let name = printable(&plan.name);
-    let mut said = format!("{name} ({}) goes out for good, and keeps the keys that it has.", plan.id.short());
+    let mut text = format!("{name} ({}) goes out for good, and keeps the keys that it has.", plan.id.short());
     for (evicted, what) in
         [(false, "has invited members, which stay"), (true, "has evicted nodes, which stay out")]
     {
         let renewed = plan.renewed.iter().filter(|one| one.evicted == evicted);
         let names: Vec<String> = renewed.map(|one| one.name.clone()).collect();
         if !names.is_empty() {
-            said += &format!("\n{name} {what}: {}", text::names(&names));
+            text += &format!("\n{name} {what}: {}", text::names(&names));
         }
     }
-    said
+    text
 }
 
 /// Asks for confirmation; an error without a terminal.
-fn ask(context: &mut Context, plan: &Evicted) -> Result<bool, End> {
-    if !context.can_ask() {
+fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
+    if !context.is_interactive() {
         let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
-    context.out.prose(&describe(plan))?;
+    context.out.message(&describe(plan))?;
     Ok(context.confirm(&format!("Evict {}?", printable(&plan.name)))?)
 }

@@ -1,9 +1,9 @@
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::evidence::{conclusion, evidence_words, latest_incident};
+use crate::exit::Abort;
+use crate::render::evidence::{conclusion, describe_evidence, latest_incident};
 use crate::render::output::Tone;
-use crate::render::text::{self, Side};
+use crate::render::text::{self, Align};
 use chinwag_api::{Clue, ClueKind, Exit, MemberState, human};
 use clap::builder::NonEmptyStringValueParser;
 
@@ -23,7 +23,7 @@ pub(crate) struct ExplainArgs {
 }
 
 impl ExplainArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let explained = context.client()?.explain(&self.member).await?;
         if context.out.json(&explained)? {
             return Ok(Exit::Yes);
@@ -31,29 +31,29 @@ impl ExplainArgs {
         context.out.line(&conclusion(&explained))?;
         let evidence: &[Clue] =
             if self.all { &explained.evidence } else { latest_incident(&explained.evidence) };
-        let rows: Vec<Vec<String>> = evidence.iter().map(|clue| vec![when(clue), what(clue)]).collect();
+        let rows: Vec<Vec<String>> = evidence.iter().map(|clue| vec![age(clue), what(clue)]).collect();
         if rows.is_empty() {
-            context.out.say("There is no recent evidence for or against it.")?;
+            context.out.note("There is no recent evidence for or against it.")?;
             return Ok(Exit::Yes);
         }
-        let columns = [("AGO", Side::Right), ("WHAT", Side::Left)];
+        let columns = [("AGO", Align::Right), ("WHAT", Align::Left)];
         context.out.table(&columns, &rows, |row| tone(&evidence[row]))?;
         if evidence.len() < explained.evidence.len() {
-            context.out.say("--all shows also the evidence of earlier incidents.")?;
+            context.out.note("--all shows also the evidence of earlier incidents.")?;
         }
         Ok(Exit::Yes)
     }
 }
 
 /// The age of the evidence: first and last, if it was seen more than once.
-fn when(clue: &Clue) -> String {
+fn age(clue: &Clue) -> String {
     let (first, last) = (human::duration_ms(clue.first_ms as f64), human::duration_ms(clue.last_ms as f64));
     if clue.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 
 fn what(clue: &Clue) -> String {
-    let said = evidence_words(&clue.what);
-    if clue.times < 2 { said } else { format!("{said}, {} times", text::thousands(clue.times.into())) }
+    let text = describe_evidence(&clue.what);
+    if clue.times < 2 { text } else { format!("{text}, {} times", text::thousands(clue.times.into())) }
 }
 
 fn tone(clue: &Clue) -> Option<Tone> {

@@ -1,7 +1,7 @@
 use super::after::AfterArgs;
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::export::Encoder;
 use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
@@ -25,7 +25,7 @@ pub(crate) struct ExportArgs {
 }
 
 impl ExportArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (after_write, timeout_ms) = self.after.query();
         // `keys` and `watch` take a pattern.
@@ -39,7 +39,7 @@ impl ExportArgs {
         })
         .await?;
         context.out.raw(encoder.finish().as_bytes())?;
-        context.out.say(&format!("{} exported", text::count(count, "key")))?;
+        context.out.note(&format!("{} exported", text::count(count, "key")))?;
         // A script must not mistake an empty export for a backup.
         Ok(if is_chosen && count == 0 { Exit::No } else { Exit::Yes })
     }
@@ -50,7 +50,7 @@ pub(super) async fn pages(
     client: &Client,
     mut query: CellsQuery,
     mut take: impl FnMut(Vec<Cell>) -> std::io::Result<()>,
-) -> Result<(), End> {
+) -> Result<(), Abort> {
     loop {
         let Cells { cells, next } = client.cells(&query).await?;
         query.after = next.filter(|_| !cells.is_empty());

@@ -1,11 +1,11 @@
 use super::after::AfterArgs;
-use super::write::{FieldArgs, or_try};
+use super::write::{FieldArgs, with_key_hint};
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::text::{self, Side};
+use crate::exit::Abort;
+use crate::render::text::{self, Align};
 use crate::render::time;
-use crate::render::value::{place, shown, summary};
+use crate::render::value::{key_path, quoted_value, summary};
 use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Sibling};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -34,18 +34,18 @@ pub(crate) struct GetArgs {
 }
 
 impl GetArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (after, timeout_ms) = self.after.query();
         let query = CellQuery { siblings: self.siblings, after, timeout_ms };
         let cell = client
             .field(&self.key, &self.field.field, &query)
             .await
-            .map_err(|e| or_try(e, "chinwag keys"))?;
+            .map_err(|e| with_key_hint(e, "chinwag keys"))?;
         if !context.out.json(&cell)? {
             // Before the value, which may have no newline at its end.
             if let Some(note) = expiry(&cell) {
-                context.out.say(&note)?;
+                context.out.note(&note)?;
             }
             print(context, "get", &self.key, &self.field.field, &cell.content, self.siblings, self.raw)?;
         }
@@ -58,7 +58,7 @@ fn expiry(cell: &Cell) -> Option<String> {
     let is_whole = matches!(cell.content, Content::Register { .. } | Content::Flag { .. });
     let subject = if is_whole { "" } else { "part of it " };
     match (cell.expires_unix_ms, cell.ephemeral) {
-        (Some(unix_ms), _) => Some(format!("{subject}expires {}", time::moment_ahead(unix_ms))),
+        (Some(unix_ms), _) => Some(format!("{subject}expires {}", time::timestamp_with_countdown(unix_ms))),
         (None, true) => Some(format!("{subject}expires with the daemon that wrote it")),
         (None, false) => None,
     }
@@ -73,23 +73,27 @@ pub(crate) fn print(
     content: &Content,
     with_siblings: bool,
     raw: bool,
-) -> Result<(), End> {
-    let (named, typed) = (place(key, field), typed(key, field));
+) -> Result<(), Abort> {
+    let (named, typed) = (key_path(key, field), typed(key, field));
     if let Content::Register { siblings, .. } = content
         && siblings.len() > 1
     {
         if !with_siblings {
-            let all = context.out.spell(&format!("chinwag {verb} {typed} --siblings"));
-            context.out.say(&format!("{} versions exist: {all}", siblings.len()))?;
+            let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
+            context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
         }
         let write = if verb == "get" { "set" } else { "dht put" };
-        let one = context.out.spell(&format!("chinwag {write} {typed} VALUE"));
-        context.out.say(&format!("To replace them by one: {one}"))?;
+        let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
+        context.out.note(&format!("To replace them by one: {one}"))?;
     }
     match content {
         Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {
-            let columns =
-                [("VALUE", Side::Left), ("ORIGIN", Side::Left), ("WRITTEN", Side::Left), ("DOT", Side::Left)];
+            let columns = [
+                ("VALUE", Align::Left),
+                ("ORIGIN", Align::Left),
+                ("WRITTEN", Align::Left),
+                ("DOT", Align::Left),
+            ];
             context.out.table(&columns, &siblings.iter().map(row).collect::<Vec<_>>(), |_| None)?;
         }
         Content::Register { value, .. } if raw || !context.out.is_terminal() => {
@@ -120,7 +124,7 @@ pub(crate) fn print(
         Content::Map { fields } => {
             let mut rows = Vec::new();
             rows_of(fields, "", &mut rows);
-            let columns = [("FIELD", Side::Left), ("TYPE", Side::Left), ("VALUE", Side::Left)];
+            let columns = [("FIELD", Align::Left), ("TYPE", Align::Left), ("VALUE", Align::Left)];
             context.out.table(&columns, &rows, |_| None)?;
         }
         Content::Conflict { contents } => {
@@ -132,7 +136,7 @@ pub(crate) fn print(
                 "get" => format!("delete all but one: chinwag del {typed} --kind {kind}"),
                 _ => format!("delete it and put it again: chinwag dht del {typed}"),
             };
-            context.out.say(&format!("{named} was written concurrently as several types; {cure}"))?;
+            context.out.note(&format!("{named} was written concurrently as several types; {cure}"))?;
         }
     }
     Ok(())
@@ -163,9 +167,9 @@ fn not_text(verb: &str, typed: &str, bytes: usize) -> Failure {
 
 fn row(sibling: &Sibling) -> Vec<String> {
     vec![
-        shown(&sibling.value),
+        quoted_value(&sibling.value),
         printable(&sibling.origin).into_owned(),
-        time::moment_ms(sibling.at_unix_ms),
+        time::timestamp_ms(sibling.at_unix_ms),
         printable(&sibling.dot).into_owned(),
     ]
 }

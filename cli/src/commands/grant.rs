@@ -1,8 +1,8 @@
 use super::invite::RoleArg;
 use crate::complete;
 use crate::context::Context;
-use crate::duration::guest_life;
-use crate::exit::End;
+use crate::duration::guest_ttl;
+use crate::exit::Abort;
 use crate::render::time;
 use chinwag_api::{Exit, GrantRequest};
 use chinwag_base::key::printable;
@@ -23,7 +23,7 @@ pub(crate) struct GrantArgs {
     #[arg(long, value_enum, value_name = "ROLE", group = "change")]
     role: Option<RoleArg>,
     /// Let its membership expire after this time, such as 30d
-    #[arg(long = "for", value_name = "TIME", value_parser = guest_life, group = "change")]
+    #[arg(long = "for", value_name = "TIME", value_parser = guest_ttl, group = "change")]
     guest: Option<Duration>,
     /// Remove the expiry of a guest's membership
     #[arg(long, conflicts_with = "guest", group = "change")]
@@ -31,8 +31,8 @@ pub(crate) struct GrantArgs {
 }
 
 impl GrantArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let for_s = self.guest.map(|life| life.as_secs());
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let for_s = self.guest.map(|ttl| ttl.as_secs());
         let request = GrantRequest {
             member: self.member,
             role: self.role.map(Into::into),
@@ -41,7 +41,7 @@ impl GrantArgs {
         };
         let grant = context.client()?.grant(&request).await?;
         if !context.out.json(&grant)? {
-            let until = grant.ends_unix_ms.map(|ends| format!(" until {}", time::moment(ends)));
+            let until = grant.ends_unix_ms.map(|ends| format!(" until {}", time::timestamp(ends)));
             let role = grant.role.map(|role| role.to_string()).unwrap_or_default();
             context.out.done(&format!(
                 "{} is {role}{}",

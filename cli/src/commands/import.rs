@@ -1,11 +1,11 @@
-use super::backup::{self, Completeness, Omitted, Plan, Weight};
-use super::write::{WaitArgs, held};
+use super::backup::{self, BatchSize, Completeness, Omitted, Plan};
+use super::write::{WaitArgs, replication};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::input::at_line;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
-use crate::render::value::place;
+use crate::render::value::key_path;
 use chinwag_api::{
     Cell, CellKind, CellQuery, Client, Condition, Content, Exit, Failure, Kind, Operation, Schema, WriteOp,
     WriteReply,
@@ -14,7 +14,7 @@ use serde::Serialize;
 use std::path::PathBuf;
 
 /// Deletions of existing values in one write: with the batch's own operations they fit a request.
-const DELETIONS_MAX: usize = 2 * Weight::BATCH_WRITES;
+const DELETIONS_MAX: usize = 2 * BatchSize::BATCH_WRITES;
 /// Tries of a batch whose keys change meanwhile.
 const TRIES_MAX: usize = 8;
 
@@ -77,7 +77,7 @@ impl Schema for Imported {
 }
 
 impl ImportArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let completeness = if self.partial { Completeness::Partial } else { Completeness::Whole };
         let cells = backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
@@ -88,9 +88,9 @@ impl ImportArgs {
         }
         let mut import = Import::new(client, self.existing, self.wait);
         for (line, cell) in cells {
-            import.take(line, &cell).await.map_err(|failure| import.ended_early(failure))?;
+            import.add_line(line, &cell).await.map_err(|failure| import.with_progress(failure))?;
         }
-        import.flush().await.map_err(|failure| import.ended_early(failure))?;
+        import.flush().await.map_err(|failure| import.with_progress(failure))?;
         if !context.out.json(&import.done)? {
             context.out.line(&import.summary())?;
         }
@@ -129,7 +129,7 @@ struct Part {
     at: Vec<String>,
     /// Whether it is the first of its line, which requires the key to be as it was found.
     is_first: bool,
-    found: Found,
+    found: KeyState,
     /// Whether a map was deleted before it.
     has_replaced: bool,
     /// In the first part of a line: the values of the line that no part writes.
@@ -137,15 +137,15 @@ struct Part {
 }
 
 /// The state of a key when it was last read.
-enum Found {
+enum KeyState {
     Nothing,
     Something { kinds: Vec<CellKind>, condition: Option<Condition> },
 }
 
 impl Part {
     /// The key or field of its line, for messages.
-    fn place(&self) -> String {
-        place(self.op.op.key(), &self.at)
+    fn key_path(&self) -> String {
+        key_path(self.op.op.key(), &self.at)
     }
 }
 
@@ -173,15 +173,15 @@ impl Import {
     }
 
     /// Adds a line to the batch, and writes the batch before if it is full.
-    pub(super) async fn take(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
+    pub(super) async fn add_line(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
         let Plan { ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
         for (number, op) in ops.into_iter().enumerate() {
             let is_first = number == 0;
             // The second write of a key must find the effect of the first.
             let is_there = is_first && self.batch.iter().any(|part| part.op.op.key() == op.op.key());
-            let weight =
-                self.batch.iter().fold(Weight::of(&op.op), |sum, part| sum + Weight::of(&part.op.op));
-            if is_there || !weight.fits_batch() {
+            let size =
+                self.batch.iter().fold(BatchSize::of(&op.op), |sum, part| sum + BatchSize::of(&part.op.op));
+            if is_there || !size.fits_batch() {
                 self.flush().await?;
             }
             let (at, omitted) = (cell.field.clone(), std::mem::take(&mut omitted));
@@ -190,7 +190,7 @@ impl Import {
                 op,
                 at,
                 is_first,
-                found: Found::Nothing,
+                found: KeyState::Nothing,
                 has_replaced: false,
                 omitted,
             });
@@ -201,7 +201,7 @@ impl Import {
 
     /// Writes the batch.
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
-        self.look_at_maps().await?;
+        self.read_maps().await?;
         for _ in 0..TRIES_MAX {
             let skipped = self.existing_lines.last().copied();
             self.batch.retain(|part| skipped != Some(part.line));
@@ -222,10 +222,10 @@ impl Import {
             if self.existing == Existing::Fail || !is_changed {
                 return Err(self.refused(part, failure));
             }
-            self.look(part).await?;
+            self.read_keys(part).await?;
             // The field does not exist, and the key above it is no map.
             let part_at = self.batch.get(part).filter(|_| failure.kind == Kind::WrongKind);
-            if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, Found::Nothing)) {
+            if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, KeyState::Nothing)) {
                 return Err(self.refused(part, failure));
             }
         }
@@ -254,10 +254,10 @@ impl Import {
         for (number, part) in self.batch.iter().enumerate() {
             if part.is_first {
                 match &part.found {
-                    Found::Nothing => {
+                    KeyState::Nothing => {
                         ops.push(Operation { condition: Some(Condition::Absent), ..part.op.clone() });
                     }
-                    Found::Something { kinds, condition } => {
+                    KeyState::Something { kinds, condition } => {
                         let mut condition = condition.clone();
                         for kind in kinds {
                             let op = WriteOp::Del { key: part.op.op.key().to_owned(), kind: Some(*kind) };
@@ -277,7 +277,7 @@ impl Import {
 
     /// A condition on a field does not cover its map, so the map is read first. A map to overwrite is deleted on its own,
     /// because it can be as large as a batch.
-    async fn look_at_maps(&mut self) -> Result<(), Failure> {
+    async fn read_maps(&mut self) -> Result<(), Failure> {
         for number in 0..self.batch.len() {
             let part = &self.batch[number];
             if !part.is_first || part.op.field.len() == part.at.len() {
@@ -286,10 +286,10 @@ impl Import {
             let Some(cell) = self.cell(number).await? else { continue };
             match self.existing {
                 Existing::Fail => {
-                    let exists = Failure::new(Kind::ConditionFailed, format!("{} exists", part.place()));
+                    let exists = Failure::new(Kind::ConditionFailed, format!("{} exists", part.key_path()));
                     return Err(self.refused(number, exists));
                 }
-                Existing::Skip => return self.look(number).await,
+                Existing::Skip => return self.read_keys(number).await,
                 Existing::Overwrite if cell.content.kind() == CellKind::Map => {
                     self.delete_map(number, &cell).await.map_err(|failure| self.refused(number, failure))?;
                 }
@@ -321,7 +321,7 @@ impl Import {
     }
 
     /// Reads the keys, from this part of the batch on.
-    async fn look(&mut self, from: usize) -> Result<(), Failure> {
+    async fn read_keys(&mut self, from: usize) -> Result<(), Failure> {
         let mut deletions = 0;
         for number in from..self.batch.len() {
             if !self.batch[number].is_first {
@@ -343,14 +343,15 @@ impl Import {
                 }
             }
             self.batch[number].found = match cell {
-                Some(Cell { content, version, .. }) => {
-                    Found::Something { kinds: kinds_of(&content), condition: version.map(Condition::Version) }
-                }
-                None => Found::Nothing,
+                Some(Cell { content, version, .. }) => KeyState::Something {
+                    kinds: kinds_of(&content),
+                    condition: version.map(Condition::Version),
+                },
+                None => KeyState::Nothing,
             };
         }
         if self.existing == Existing::Skip {
-            let exists = |part: &&Part| matches!(part.found, Found::Something { .. });
+            let exists = |part: &&Part| matches!(part.found, KeyState::Something { .. });
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
             self.done.kept += lines.len() as u64;
             self.batch.retain(|part| !lines.contains(&part.line));
@@ -362,13 +363,13 @@ impl Import {
     fn written(&mut self, reply: WriteReply) -> Result<(), Failure> {
         for part in self.batch.drain(..).filter(|part| part.is_first) {
             self.done.imported += 1;
-            let has_replaced = part.has_replaced || matches!(part.found, Found::Something { .. });
+            let has_replaced = part.has_replaced || matches!(part.found, KeyState::Something { .. });
             self.done.overwritten += u64::from(has_replaced);
             self.done.omitted.append(part.omitted);
         }
-        let judged = self.wait.judged(&reply);
+        let met = self.wait.check_met(&reply);
         self.last = Some(reply);
-        judged
+        met
     }
 
     /// The failure of a part, for its whole batch.
@@ -376,7 +377,7 @@ impl Import {
         let Some(of_line) = self.batch.get(part) else { return failure };
         let line = &of_line.line;
         if failure.kind == Kind::ConditionFailed {
-            failure.message = format!("{} exists already", of_line.place());
+            failure.message = format!("{} exists already", of_line.key_path());
             failure.because.truncate(1);
             failure.tries = ["chinwag import --existing skip", "chinwag import --existing overwrite"]
                 .map(Into::into)
@@ -395,7 +396,7 @@ impl Import {
     }
 
     /// The failure, with the number of keys that stay written.
-    fn ended_early(&self, failure: Failure) -> Failure {
+    fn with_progress(&self, failure: Failure) -> Failure {
         match self.done.imported {
             0 => failure,
             1 => failure.because("1 key before this line is written"),
@@ -415,7 +416,7 @@ impl Import {
         summary += &omitted.summary();
         match &self.last {
             // With --wait, each batch has been waited for, so the last one stands for all.
-            Some(reply) => format!("{summary} · {}", held(reply)),
+            Some(reply) => format!("{summary} · {}", replication(reply)),
             None => summary,
         }
     }

@@ -1,13 +1,13 @@
-use super::write::{self, PlaceArgs, WaitArgs};
+use super::write::{self, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, WriteOp};
 
 /// Add to a counter, and print its sum
 #[derive(Debug, clap::Args)]
 pub(crate) struct IncrArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     /// The amount; a negative one subtracts
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub(crate) by: i64,
@@ -16,8 +16,8 @@ pub(crate) struct IncrArgs {
 }
 
 impl IncrArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let operation = self.place.write(|key| WriteOp::Incr { key, by: self.by });
-        write::one(context, operation, &self.wait).await
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let operation = self.target.write(|key| WriteOp::Incr { key, by: self.by });
+        write::run_one(context, operation, &self.wait).await
     }
 }

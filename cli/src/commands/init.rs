@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::{daemon, select};
 use chinwag_api::{Exit, InitRequest};
 use chinwag_base::key::printable;
@@ -23,25 +23,28 @@ pub(crate) struct InitArgs {
 }
 
 impl InitArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let running =
-            select::find_to_enter(&context.global.selector(), self.data.as_deref(), &context.runtime)?;
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let running = select::find_for_init_or_join(
+            &context.global.selector(),
+            self.data.as_deref(),
+            &context.runtime,
+        )?;
         let is_running = running.is_some();
         let name: Option<Name> = context.global.name.clone();
         let reply = match running {
             Some(client) => {
                 client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await?
             }
-            None => daemon::found(self.data.as_deref(), name, self.overlay, self.keep_root)?,
+            None => daemon::init_overlay(self.data.as_deref(), name, self.overlay, self.keep_root)?,
         };
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
         let (overlay, name) = (&reply.overlay.name, &reply.name);
         context.out.done(&format!("overlay {overlay} made, {name} is its first member"))?;
-        context
-            .out
-            .say("Write its root code down. It evicts any machine that is stolen, and is not shown again:")?;
+        context.out.note(
+            "Write its root code down. It evicts any machine that is stolen, and is not shown again:",
+        )?;
         context.out.line(&format!("  {}", printable(&reply.root)))?;
         // Beside other daemons, the new one has to be named.
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
@@ -50,8 +53,8 @@ impl InitArgs {
             false => format!("chinwag -n {} invite", reply.name),
         };
         let up = if is_running { "" } else { "chinwag up -d && " };
-        let next = context.out.spell(&format!("{up}{invite}"));
-        context.out.say(&format!("Next: {next}"))?;
+        let next = context.out.localize_hint(&format!("{up}{invite}"));
+        context.out.note(&format!("Next: {next}"))?;
         Ok(Exit::Yes)
     }
 }

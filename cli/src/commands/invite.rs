@@ -1,6 +1,6 @@
 use crate::context::Context;
-use crate::duration::{guest_life, invite_life};
-use crate::exit::End;
+use crate::duration::{guest_ttl, invite_ttl};
+use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use chinwag_api::{Exit, Failure, InviteRequest, Kind, human};
 use chinwag_base::Role;
@@ -19,13 +19,13 @@ pub(crate) struct InviteArgs {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=INVITE_USES_MAX as i64))]
     uses: u32,
     /// Let the invite expire after this time, such as 10m, 2h or 7d
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = invite_life)]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = invite_ttl)]
     expires: Duration,
     /// The role of the machines that join
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
     /// Let each machine's membership expire this long after the invite does, such as 30d [default: never]
-    #[arg(long = "for", value_name = "TIME", value_parser = guest_life)]
+    #[arg(long = "for", value_name = "TIME", value_parser = guest_ttl)]
     guest: Option<Duration>,
     /// Draw the invite as a QR code too, for a phone or a camera
     #[arg(long, conflicts_with = "json")]
@@ -54,21 +54,21 @@ impl From<RoleArg> for Role {
 }
 
 impl InviteArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let request = InviteRequest {
             uses: Some(self.uses),
             expires_s: Some(self.expires.as_secs()),
             role: Some(self.role.into()),
-            for_s: self.guest.map(|life| life.as_secs()),
+            for_s: self.guest.map(|ttl| ttl.as_secs()),
         };
         let reply = context.client()?.invite(&request).await?;
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
-        let life = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
-        context.out.say(&format!(
-            "Good for {uses} within {life}, as {}{}. Type this on the other machine:",
+        let ttl = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
+        context.out.note(&format!(
+            "Good for {uses} within {ttl}, as {}{}. Type this on the other machine:",
             reply.role,
             reply
                 .for_s
@@ -80,10 +80,10 @@ impl InviteArgs {
             context.out.line(&qr(&reply.token, &context.out)?)?;
         }
         if reply.addresses.iter().all(|a| a.is_loopback()) {
-            context.out.say("This daemon listens on loopback only, so only this machine can join by it.")?;
+            context.out.note("This daemon listens on loopback only, so only this machine can join by it.")?;
         } else if !reply.addresses.iter().any(|a| a.is_public()) {
             let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
-            context.out.say(&format!(
+            context.out.note(&format!(
                 "Works on this network only. For elsewhere, run `chinwag invite` on {}.",
                 printable(admin)
             ))?;
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_token_fits_a_small_qr_code() {
-        let out = Output::to(std::io::sink(), std::io::sink(), false);
+        let out = Output::from_writers(std::io::sink(), std::io::sink(), false);
         let picture = qr("cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR", &out).unwrap();
         // 25 rows and a margin of four on each side.
         assert_eq!(picture.lines().count(), (25 + 8_usize).div_ceil(2), "{picture}");

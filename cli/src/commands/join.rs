@@ -1,13 +1,13 @@
 mod own_keys;
 
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use crate::{daemon, process, progress, select};
 use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Kind, Schema, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
-use own_keys::{OwnKeys, Settled};
+use own_keys::{MergeOutcome, OwnKeys};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 /// The timeout of a join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a joining daemon's progress is polled.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The wait for the overlay's state ends after this time without progress. The join itself is complete by then.
-const CATCH_UP: Duration = Duration::from_secs(3);
+const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Join an overlay by an invite
 ///
@@ -51,7 +51,7 @@ struct Joined {
     #[serde(flatten)]
     reply: JoinReply,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
-    own_keys: Option<Settled>,
+    own_keys: Option<MergeOutcome>,
     #[serde(skip)]
     was_member: bool,
 }
@@ -61,12 +61,15 @@ impl Schema for Joined {
 }
 
 impl JoinArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let token = self.words.join(" ");
         // A mistyped token is an error at once, not after a dial.
         let overlay = daemon::parse_invite(&token)?.overlay_name;
-        let running =
-            select::find_to_enter(&context.global.selector(), self.data.as_deref(), &context.runtime)?;
+        let running = select::find_for_init_or_join(
+            &context.global.selector(),
+            self.data.as_deref(),
+            &context.runtime,
+        )?;
         let client = match &running {
             Some(client) => client.clone(),
             None => self.start(context)?,
@@ -75,7 +78,7 @@ impl JoinArgs {
         if joined.is_err() && running.is_none() {
             // The daemon was started for this join only. A failure to stop it must not hide the join's error.
             if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
-                let _ = process::ended(&stopping).await;
+                let _ = process::wait_for_exit(&stopping).await;
             }
         }
         let joined = joined?;
@@ -85,20 +88,20 @@ impl JoinArgs {
         context.out.done(&summary(&joined.reply, joined.was_member))?;
         if let Some(Unsent { keys, file }) = &joined.reply.unsent {
             let (keys, file) = (text::count(*keys, "key"), printable(file));
-            let import = context.out.spell(&format!("chinwag import {file}"));
-            context.out.say(&format!(
+            let import = context.out.localize_hint(&format!("chinwag import {file}"));
+            context.out.note(&format!(
                 "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
                  review the file, and to write them again: {import}"
             ))?;
         }
-        if let Some(settled) = &joined.own_keys {
-            context.out.say(&settled.summary(&joined.reply.overlay.name))?;
+        if let Some(outcome) = &joined.own_keys {
+            context.out.note(&outcome.summary(&joined.reply.overlay.name))?;
         }
         Ok(Exit::Yes)
     }
 
     /// Starts a daemon in the background.
-    fn start(&self, context: &Context) -> Result<Client, End> {
+    fn start(&self, context: &Context) -> Result<Client, Abort> {
         daemon::start_detached(self.data.as_deref(), context.global.name.as_ref())?;
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
         let gone =
@@ -112,7 +115,7 @@ impl JoinArgs {
         client: &Client,
         token: String,
         overlay: &str,
-    ) -> Result<Joined, End> {
+    ) -> Result<Joined, Abort> {
         let status = client.status().await?;
         let mut was_member = status.overlay.is_some();
         let own = match &status.overlay {
@@ -128,7 +131,7 @@ impl JoinArgs {
             leave_keys: own.is_some(),
             timeout_ms: Some(JOIN_TIMEOUT.as_millis() as u64),
         };
-        let (mut reply, is_in_step) = match join_and_catch_up(context, client, &request).await {
+        let (mut reply, is_in_sync) = match join_and_catch_up(context, client, &request).await {
             Ok(joined) => joined,
             // The file stays: a join can fail after the daemon has set its store aside.
             Err(failure) => {
@@ -136,7 +139,7 @@ impl JoinArgs {
             }
         };
         let own_keys = match own {
-            Some(own) => Some(own.settle(client, is_in_step).await?),
+            Some(own) => Some(own.merge_or_leave(client, is_in_sync).await?),
             None => None,
         };
         // The join has succeeded, whatever happens to this request.
@@ -149,53 +152,53 @@ impl JoinArgs {
     }
 }
 
-/// Joins, and waits until the new member holds the state of its inviter, or until nothing has come for [`CATCH_UP`]. Returns
+/// Joins, and waits until the new member holds the state of its inviter, or until nothing has come for [`CATCH_UP_IDLE_TIMEOUT`]. Returns
 /// whether it does.
 async fn join_and_catch_up(
     context: &Context,
     client: &Client,
     request: &JoinRequest,
 ) -> Result<(JoinReply, bool), Failure> {
-    let mut arriving = Arriving::default();
+    let mut transfer_bar = TransferBar::default();
     let mut join = pin!(client.join(request));
     let reply = loop {
         tokio::select! {
             reply = &mut join => break reply?,
-            () = tokio::time::sleep(POLL) => {
+            () = tokio::time::sleep(POLL_INTERVAL) => {
                 // A daemon that changes its node answers a little later.
                 if let Ok(status) = client.status().await {
-                    arriving.look(context, &status);
+                    transfer_bar.update(context, &status);
                 }
             }
         }
     };
     // A large state takes longer than the daemon waits before it answers.
-    let mut came = Instant::now();
+    let mut last_progress = Instant::now();
     loop {
         let status = client.status().await?;
         if status.in_step.members > 1 {
             return Ok((reply, true));
         }
-        if arriving.look(context, &status) {
-            came = Instant::now();
+        if transfer_bar.update(context, &status) {
+            last_progress = Instant::now();
         }
-        if came.elapsed() >= CATCH_UP {
+        if last_progress.elapsed() >= CATCH_UP_IDLE_TIMEOUT {
             return Ok((reply, false));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// A progress bar for the incoming state transfer.
 #[derive(Default)]
-struct Arriving {
+struct TransferBar {
     cells: u64,
     bar: Option<ProgressBar>,
 }
 
-impl Arriving {
+impl TransferBar {
     /// Updates the bar, and returns whether more cells have arrived.
-    fn look(&mut self, context: &Context, status: &Status) -> bool {
+    fn update(&mut self, context: &Context, status: &Status) -> bool {
         let Some(coming) = &status.coming else { return false };
         let bar = self.bar.get_or_insert_with(|| progress::of_cells(context, &coming.from));
         bar.set_length(coming.of.unwrap_or(0).max(coming.cells));

@@ -1,7 +1,7 @@
 use super::after::AfterArgs;
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, Keys, KeysQuery};
 use chinwag_base::key::printable;
 
@@ -25,7 +25,7 @@ pub(crate) struct KeysArgs {
 }
 
 impl KeysArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let mut left = self.limit;
         let (after_write, timeout_ms) = self.after.query();

@@ -1,6 +1,6 @@
 use crate::context::Context;
-use crate::exit::End;
-use crate::lab::{DAEMONS_MAX, Ground, Lab, check};
+use crate::exit::Abort;
+use crate::lab::{DAEMONS_MAX, Lab, LabDir, check};
 use crate::process::Stop;
 use chinwag_api::{Exit, Failure, Kind};
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ pub(crate) struct LabArgs {
 }
 
 impl LabArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         if self.check && self.daemons < check::DAEMONS_MIN {
             return Err(Failure::new(Kind::BadRequest, "--check needs three daemons or more")
                 .because("one member alone cannot declare another one down")
@@ -41,27 +41,27 @@ impl LabArgs {
         }
         let mut stop = Stop::new()?;
         // The daemons of a check are private: they take no names, and do not change which daemon is the default one.
-        let dir = Ground::new(self.dir.as_deref(), self.check, &context.runtime)?;
+        let dir = LabDir::new(self.dir.as_deref(), self.check, &context.runtime)?;
         let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());
         let result = tokio::select! {
             result = self.work(&mut lab, context) => result,
             () = stop.wait() => Ok(Exit::Yes),
         };
         // The daemons stop, also after an error; a second signal kills them.
-        let told = tokio::select! {
-            told = lab.stop() => told,
+        let in_time = tokio::select! {
+            in_time = lab.stop() => in_time,
             () = stop.wait() => lab.kill().await,
         };
         match result {
-            Ok(Exit::Yes) if !told => {
+            Ok(Exit::Yes) if !in_time => {
                 Err(Failure::new(Kind::CheckFailed, "a daemon did not end in time").into())
             }
-            Err(End::Failure(failure)) => Err(lab.with_log(failure).into()),
+            Err(Abort::Failure(failure)) => Err(lab.with_log(failure).into()),
             other => other,
         }
     }
 
-    async fn work(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, End> {
+    async fn work(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, Abort> {
         if self.check {
             return check::run(lab, context, self.keep_going).await;
         }

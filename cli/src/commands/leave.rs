@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use crate::{process, progress};
 use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest, human};
@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 /// The interval at which the hand-over's progress is polled.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Leave the overlay permanently, and stop the daemon
 ///
@@ -24,13 +24,13 @@ pub(crate) struct LeaveArgs {
 }
 
 impl LeaveArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         if client.hand_over().await?.is_last_admin {
-            context.out.prose(
+            context.out.message(
                 "! This is the last admin. After it has left, only the root code can make another member an admin.",
             )?;
-            if !self.force && context.can_ask() && !context.confirm("Leave?")? {
+            if !self.force && context.is_interactive() && !context.confirm("Leave?")? {
                 return Ok(Exit::No);
             }
         }
@@ -40,7 +40,7 @@ impl LeaveArgs {
             never = show_progress(&client, &bar) => match never {},
         };
         bar.finish_and_clear();
-        process::ended(&chinwag_api::StopReply { name: reply.name.clone(), pid: reply.pid }).await?;
+        process::wait_for_exit(&chinwag_api::StopReply { name: reply.name.clone(), pid: reply.pid }).await?;
         if reply.archive.with_file_name("identity.key").exists() {
             let message = format!("{} has left, but could not erase its key", printable(&reply.name));
             return Err(Failure::new(Kind::Storage, message)
@@ -56,7 +56,7 @@ impl LeaveArgs {
 
 async fn show_progress(client: &Client, bar: &ProgressBar) -> Infallible {
     loop {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if let Ok(HandOver { writes, records, .. }) = client.hand_over().await {
             bar.set_message(format!("handing over {}", amount(writes, records)));
             bar.tick();
@@ -72,15 +72,17 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     let (name, took) = (printable(&reply.name), human::duration(context.started.elapsed()));
     context.out.done(&format!("{name} has left and ended after {took}"))?;
     if reply.lost_writes + reply.lost_records > 0 {
-        context.out.say(&format!("! Not handed over: {}.", amount(reply.lost_writes, reply.lost_records)))?;
+        context
+            .out
+            .note(&format!("! Not handed over: {}.", amount(reply.lost_writes, reply.lost_records)))?;
     }
     if !reply.confirmed {
-        context.out.say(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
+        context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
     }
     if reply.archive.join("root.key").exists() {
-        context.out.say(
+        context.out.note(
             "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",
         )?;
     }
-    context.out.say(&format!("Its key is erased. Its copy of the data is in {}", reply.archive.display()))
+    context.out.note(&format!("Its key is erased. Its copy of the data is in {}", reply.archive.display()))
 }

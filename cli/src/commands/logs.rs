@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::duration::{self, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::now_unix_ms;
 use crate::{daemon, select};
@@ -42,7 +42,7 @@ fn levels() -> impl TypedValueParser<Value = Level> {
 }
 
 impl LogsArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
         let running = match &self.data {
             Some(data) => select::find_at(data, &context.runtime)?,
@@ -50,16 +50,16 @@ impl LogsArgs {
         };
         let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
         match (running, &self.data) {
-            (Some(client), _) => self.ask(context, &client, since).await?,
+            (Some(client), _) => self.from_daemon(context, &client, since).await?,
             (None, Some(data)) => self.read(context, data, since)?,
             // The default directory may be another daemon's.
-            (None, None) if is_chosen => self.ask(context, &context.client()?, since).await?,
+            (None, None) if is_chosen => self.from_daemon(context, &context.client()?, since).await?,
             (None, None) => self.read(context, &daemon::default_dir()?, since)?,
         }
         Ok(Exit::Yes)
     }
 
-    async fn ask(&self, context: &mut Context, client: &Client, since: u64) -> Result<(), End> {
+    async fn from_daemon(&self, context: &mut Context, client: &Client, since: u64) -> Result<(), Abort> {
         let mut events =
             client.events_of(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) }).await?;
         let mut past = Vec::new();
@@ -76,8 +76,8 @@ impl LogsArgs {
                 Heard::Event(event) => show(context, &event)?,
                 Heard::Reset(reset) => {
                     if !context.out.json(&reset)? {
-                        let text = context.out.paint_prose(Tone::Warning, &printable(&reset.message));
-                        context.out.say(&text)?;
+                        let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
+                        context.out.note(&text)?;
                     }
                 }
                 Heard::Ready(_) => {}
@@ -86,24 +86,24 @@ impl LogsArgs {
     }
 
     /// Shows what a daemon has left in its data directory.
-    fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), End> {
-        let none_runs = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
+    fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
+        let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
         let events = daemon::stored_events(data).map_err(|error| {
-            none_runs().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
+            not_running().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
         })?;
         let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);
         wanted.try_for_each(|event| show(context, event))?;
         if self.follow || self.level < Level::Info {
-            return Err(none_runs()
+            return Err(not_running()
                 .because("only past events from info up are kept")
                 .hint("chinwag up -d")
                 .into());
         }
-        Ok(context.out.say(&none_runs().message)?)
+        Ok(context.out.note(&not_running().message)?)
     }
 }
 
-fn show(context: &mut Context, event: &NodeEvent) -> Result<(), End> {
+fn show(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
     let out = &mut context.out;
     if !out.json(event)? {
         let style = daemon::Style { local_time: out.is_terminal(), color: out.has_color() };

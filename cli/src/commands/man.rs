@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::daemon;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::Exit;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ pub(crate) struct ManArgs {
 }
 
 impl ManArgs {
-    pub(crate) fn run(self, command: clap::Command, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) fn run(self, command: clap::Command, context: &mut Context) -> Result<Exit, Abort> {
         write(command, &self.out).map_err(|error| {
             chinwag_api::Failure::new(
                 chinwag_api::Kind::Permission,
@@ -24,7 +24,7 @@ impl ManArgs {
             .because(error.to_string())
             .hint("--out with a directory of yours")
         })?;
-        context.out.say(&format!("The manual pages are in {}.", self.out.display()))?;
+        context.out.note(&format!("The manual pages are in {}.", self.out.display()))?;
         Ok(Exit::Yes)
     }
 }

@@ -1,8 +1,8 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::evidence;
 use crate::render::output::Tone;
-use crate::render::text::{self, Side, UNKNOWN};
+use crate::render::text::{self, Align, UNKNOWN};
 use chinwag_api::{Exit, Member, MemberState, Members, human};
 use chinwag_base::Tag;
 use chinwag_base::key::printable;
@@ -59,29 +59,31 @@ impl From<MemberState> for StateName {
 }
 
 /// The heading of a column, its side, and its text for a member.
-type Column = (&'static str, Side, fn(&Member) -> String);
+type Column = (&'static str, Align, fn(&Member) -> String);
 
 const COLUMNS: [Column; 15] = [
-    ("NAME", Side::Left, |m| format!("{}{}", printable(&m.name), if m.is_self { " *" } else { "" })),
-    ("STATE", Side::Left, |m| format!("{}{}", m.state, if m.unverified { " ?" } else { "" })),
-    ("HEALTH", Side::Left, |m| printable(m.health.as_deref().unwrap_or_default()).replace('_', " ")),
-    ("φ", Side::Right, |m| or_unknown(m.phi.map(|phi| format!("{phi:.1}")))),
-    ("INC", Side::Right, |m| m.incarnation.to_string()),
-    ("RTT", Side::Right, |m| or_unknown(m.rtt_ms.map(human::duration_ms))),
-    ("HEARD", Side::Right, |m| or_unknown(m.heard_ms.map(|ms| human::duration_ms(ms as f64)))),
-    ("BEHIND", Side::Right, |m| or_unknown(m.behind.map(text::thousands))),
-    ("DIGEST", Side::Left, |m| or_unknown(m.digest.map(|digest| format!("{digest:#}")))),
-    ("VIA", Side::Left, |m| {
+    ("NAME", Align::Left, |m| format!("{}{}", printable(&m.name), if m.is_self { " *" } else { "" })),
+    ("STATE", Align::Left, |m| format!("{}{}", m.state, if m.unverified { " ?" } else { "" })),
+    ("HEALTH", Align::Left, |m| printable(m.health.as_deref().unwrap_or_default()).replace('_', " ")),
+    ("φ", Align::Right, |m| or_unknown(m.phi.map(|phi| format!("{phi:.1}")))),
+    ("INC", Align::Right, |m| m.incarnation.to_string()),
+    ("RTT", Align::Right, |m| or_unknown(m.rtt_ms.map(human::duration_ms))),
+    ("HEARD", Align::Right, |m| or_unknown(m.heard_ms.map(|ms| human::duration_ms(ms as f64)))),
+    ("BEHIND", Align::Right, |m| or_unknown(m.behind.map(text::thousands))),
+    ("DIGEST", Align::Left, |m| or_unknown(m.digest.map(|digest| format!("{digest:#}")))),
+    ("VIA", Align::Left, |m| {
         or_unknown(m.via.map(|_| printable(m.relay.as_deref().unwrap_or("direct")).into_owned()))
     }),
-    ("ADDRESS", Side::Left, |m| text::address(m.address.as_ref().map_or(&m.addresses, std::slice::from_ref))),
-    ("TAGS", Side::Left, |m| {
+    ("ADDRESS", Align::Left, |m| {
+        text::address(m.address.as_ref().map_or(&m.addresses, std::slice::from_ref))
+    }),
+    ("TAGS", Align::Left, |m| {
         let tags = m.tags.iter().map(|(name, value)| format!("{name}={value}"));
         printable(&tags.collect::<Vec<_>>().join(" ")).into_owned()
     }),
-    ("RTO", Side::Right, |m| or_unknown(m.rto_ms.map(human::duration_ms))),
-    ("STALLS", Side::Right, |m| or_unknown(m.stall_ms.map(|ms| human::duration_ms(ms as f64)))),
-    ("ID", Side::Left, |m| m.id.to_string()),
+    ("RTO", Align::Right, |m| or_unknown(m.rto_ms.map(human::duration_ms))),
+    ("STALLS", Align::Right, |m| or_unknown(m.stall_ms.map(|ms| human::duration_ms(ms as f64)))),
+    ("ID", Align::Left, |m| m.id.to_string()),
 ];
 
 fn or_unknown(text: Option<String>) -> String {
@@ -89,10 +91,10 @@ fn or_unknown(text: Option<String>) -> String {
 }
 
 impl MembersArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let mut members = if self.all { client.all_members().await? } else { client.members().await? };
-        members.members.retain(|member| self.is_meant(member));
+        members.members.retain(|member| self.is_selected(member));
         if self.first {
             return first(context, members);
         }
@@ -104,7 +106,7 @@ impl MembersArgs {
         warn(context, &members)?;
         // A table without rows would be a heading alone.
         if exit == Exit::No {
-            context.out.say("no member matches")?;
+            context.out.note("no member matches")?;
             return Ok(exit);
         }
         let any = |is: fn(&Member) -> bool| members.members.iter().any(is);
@@ -116,7 +118,7 @@ impl MembersArgs {
             "RTO" | "STALLS" | "ID" => self.verbose,
             _ => true,
         });
-        let columns: Vec<(&str, Side)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
+        let columns: Vec<(&str, Align)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
         let row = |member| shown.iter().map(|(.., text)| text(member)).collect();
         let rows: Vec<Vec<String>> = members.members.iter().map(row).collect();
         context.out.table(&columns, &rows, |row| match &members.members[row] {
@@ -126,10 +128,15 @@ impl MembersArgs {
             Member { state: MemberState::Stopped, .. } => Some(Tone::Faint),
         })?;
         if !members.former.is_empty() {
-            let columns = ["FORMER MEMBER", "WHY", "SINCE", "ID"].map(|name| (name, Side::Left));
+            let columns = ["FORMER MEMBER", "WHY", "SINCE", "ID"].map(|name| (name, Align::Left));
             let row = |m: &chinwag_api::FormerMember| {
                 let name = printable(&m.name).into_owned();
-                vec![name, m.removal.to_string(), crate::render::time::moment(m.at_unix_ms), m.id.to_string()]
+                vec![
+                    name,
+                    m.removal.to_string(),
+                    crate::render::time::timestamp(m.at_unix_ms),
+                    m.id.to_string(),
+                ]
             };
             context.out.line("")?;
             context.out.table(&columns, &members.former.iter().map(row).collect::<Vec<_>>(), |_| {
@@ -137,17 +144,17 @@ impl MembersArgs {
             })?;
         }
         for note in members.members.iter().filter_map(evidence::suspicion) {
-            context.out.say(&note)?;
+            context.out.note(&note)?;
         }
         if let Some(loss) = members.probe_loss.filter(|_| self.verbose) {
             context
                 .out
-                .say(&format!("{:.1} % of this daemon's pings to live members fail.", loss * 100.0))?;
+                .note(&format!("{:.1} % of this daemon's pings to live members fail.", loss * 100.0))?;
         }
         Ok(exit)
     }
 
-    fn is_meant(&self, member: &Member) -> bool {
+    fn is_selected(&self, member: &Member) -> bool {
         (self.state.is_empty() || self.state.contains(&member.state.into()))
             && self.tag.iter().all(|tag| tag.is_in(&member.tags))
     }
@@ -156,14 +163,14 @@ impl MembersArgs {
 /// Says on standard error why the list may be wrong.
 fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
     for problem in &members.problems {
-        let sign = context.out.paint_prose(Tone::Warning, "!");
-        context.out.say(&format!("{sign} {}", printable(&problem.message)))?;
+        let sign = context.out.paint_message(Tone::Warning, "!");
+        context.out.note(&format!("{sign} {}", printable(&problem.message)))?;
     }
     Ok(())
 }
 
 /// Keeps the first live member. A suspect counts as live: it may be running the job.
-fn first(context: &mut Context, mut members: Members) -> Result<Exit, End> {
+fn first(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
     members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     members.members.truncate(1);

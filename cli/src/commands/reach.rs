@@ -1,7 +1,7 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
-use crate::render::text::{self, Side, count};
+use crate::render::text::{self, Align, count};
 use chinwag_api::{Exit, Hindrance, MemberState, Reach, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 8;
 pub(crate) struct ReachArgs {}
 
 impl ReachArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let reach = context.client()?.reach().await?;
         let (silent, pairs) = (silent(&reach), pairs(&reach));
         let exit = if silent.is_empty() && pairs.is_empty() { Exit::Yes } else { Exit::No };
@@ -26,12 +26,12 @@ impl ReachArgs {
             return Ok(exit);
         }
         context.out.line(&summary(&reach, exit))?;
-        let of = [("MEMBER", Side::Left), ("WHAT", Side::Left)];
+        let of = [("MEMBER", Align::Left), ("WHAT", Align::Left)];
         let tone = |_| Some(Tone::Warning);
         if !silent.is_empty() {
             context.out.table(&of, &silent, tone)?;
         }
-        let between = [("FROM", Side::Left), ("TO", Side::Left), ("WHAT", Side::Left)];
+        let between = [("FROM", Align::Left), ("TO", Align::Left), ("WHAT", Align::Left)];
         if !pairs.is_empty() {
             context.out.table(&between, &pairs, tone)?;
         }
@@ -64,11 +64,12 @@ fn summary(reach: &Reach, exit: Exit) -> String {
 /// The members that did not answer.
 fn silent(reach: &Reach) -> Vec<Vec<String>> {
     let line = |member: &ReachMember| {
-        let deaf = |id: NodeId| reach.answers.iter().filter(|a| a.unheard.iter().any(|u| u.id == id)).count();
-        let (deaf, all) = (deaf(member.id), reach.answers.len());
+        let failing =
+            |id: NodeId| reach.answers.iter().filter(|a| a.unheard.iter().any(|u| u.id == id)).count();
+        let (failing, all) = (failing(member.id), reach.answers.len());
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to it.
-        let heard = match deaf {
+        let heard = match failing {
             n if n == all => "; no member hears it".to_owned(),
             0 => "; the other members do not miss it".to_owned(),
             1 => "; 1 member does not hear it".to_owned(),

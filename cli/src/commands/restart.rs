@@ -1,14 +1,14 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::{daemon, select};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's start. One with a million keys reads them first.
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which the start is polled.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Restart the daemon with the same settings
 ///
@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(10);
 pub(crate) struct RestartArgs {}
 
 impl RestartArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let before = client.status().await?;
         let log = daemon::log_len(&before.data);
@@ -47,7 +47,7 @@ async fn started(
     log: u64,
 ) -> Result<Status, Failure> {
     let begun = Instant::now();
-    while begun.elapsed() < START_WITHIN {
+    while begun.elapsed() < START_TIMEOUT {
         if !chinwag_os::process::is_running(reply.pid) {
             let why = daemon::failure_in_log(&before.data, log, None);
             let what = format!("{} has stopped, and did not start again", printable(&reply.name));
@@ -65,11 +65,11 @@ async fn started(
                 return Ok(status);
             }
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Failure::new(
         Kind::Timeout,
-        format!("{} has not started within {} s", reply.name, START_WITHIN.as_secs()),
+        format!("{} has not started within {} s", reply.name, START_TIMEOUT.as_secs()),
     )
     .because("it may still be reading its data")
     .hint("chinwag status"))

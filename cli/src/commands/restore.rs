@@ -1,9 +1,9 @@
-use super::backup::{self, Completeness, Omitted, Plan, Reason, Weight};
-use super::snapshots::listed;
+use super::backup::{self, BatchSize, Completeness, Omitted, Plan, Reason};
+use super::snapshots::list_snapshots;
 use super::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::summary;
@@ -69,11 +69,11 @@ impl Schema for Restored {
 }
 
 impl RestoreArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let data = client.status().await?.data;
-        let snapshots = listed(&data)?;
-        let snapshot = chosen(&snapshots, &self.snapshot, &Zoned::now())?;
+        let snapshots = list_snapshots(&data)?;
+        let snapshot = find_snapshot(&snapshots, &self.snapshot, &Zoned::now())?;
         let is_wanted = |cell: &Cell| self.pattern.matches(&cell.key);
         let cells = backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out)
             .map_err(|failure| {
@@ -84,10 +84,10 @@ impl RestoreArgs {
             let message = format!("no key in the snapshot {} matches {}", snapshot.name, self.pattern);
             return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag snapshots").into());
         }
-        let mut present = Present::new(client.clone(), &self.pattern);
+        let mut present = CurrentCells::new(client.clone(), &self.pattern);
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
         let mut restore =
-            Restore { client, wait: self.wait, data, waiting: Vec::new(), weight: Weight::default(), done };
+            Restore { client, wait: self.wait, data, waiting: Vec::new(), size: BatchSize::default(), done };
         for (_, was) in cells {
             let now = present.get(&was.key).await?;
             let Plan { ops, omitted } = Plan::new(&was, now.as_ref(), now_unix_ms());
@@ -97,7 +97,7 @@ impl RestoreArgs {
                 continue;
             }
             if !self.dry_run {
-                restore.put(Repair { key: was.key, now, ops }).await?;
+                restore.put(KeyRestore { key: was.key, now, ops }).await?;
                 continue;
             }
             restore.done.restored += 1;
@@ -122,14 +122,14 @@ struct Restore {
     /// The daemon's data directory.
     data: PathBuf,
     /// The next keys. They are written at once, each in requests of its own.
-    waiting: Vec<Repair>,
+    waiting: Vec<KeyRestore>,
     /// The weight of their operations.
-    weight: Weight,
+    size: BatchSize,
     done: Restored,
 }
 
 /// The operations that restore one key.
-struct Repair {
+struct KeyRestore {
     key: String,
     /// The key's content when the operations were planned.
     now: Option<Cell>,
@@ -137,16 +137,16 @@ struct Repair {
 }
 
 impl Restore {
-    async fn put(&mut self, repair: Repair) -> Result<(), Failure> {
-        self.weight = repair.ops.iter().fold(self.weight, |sum, op| sum + Weight::of(&op.op));
+    async fn put(&mut self, repair: KeyRestore) -> Result<(), Failure> {
+        self.size = repair.ops.iter().fold(self.size, |sum, op| sum + BatchSize::of(&op.op));
         self.waiting.push(repair);
-        if self.waiting.len() < IN_FLIGHT && self.weight.fits_batch() { Ok(()) } else { self.flush().await }
+        if self.waiting.len() < IN_FLIGHT && self.size.fits_batch() { Ok(()) } else { self.flush().await }
     }
 
     /// Saves the values that will be overwritten, and then writes.
     async fn flush(&mut self) -> Result<(), Failure> {
         let waiting = std::mem::take(&mut self.waiting);
-        self.weight = Weight::default();
+        self.size = BatchSize::default();
         let overwritten = export::encode(waiting.iter().filter_map(|repair| repair.now.as_ref()));
         if !overwritten.is_empty() {
             // The daemon removes such a file thirty days after its last line.
@@ -160,7 +160,8 @@ impl Restore {
             })?;
         }
         let written = try_join_all(waiting.iter().map(|repair| self.write(repair))).await;
-        for (repair, is_written) in waiting.iter().zip(written.map_err(|failure| self.ended_early(failure))?)
+        for (repair, is_written) in
+            waiting.iter().zip(written.map_err(|failure| self.with_progress(failure))?)
         {
             match is_written {
                 true => self.done.restored += 1,
@@ -171,7 +172,7 @@ impl Restore {
     }
 
     /// Writes a key as it was. Returns false if another client has changed it since it was read.
-    async fn write(&self, Repair { key, now, ops }: &Repair) -> Result<bool, Failure> {
+    async fn write(&self, KeyRestore { key, now, ops }: &KeyRestore) -> Result<bool, Failure> {
         let version = now.as_ref().and_then(|now| now.version);
         let mut ops = ops.clone();
         match ops.first_mut().filter(|first| first.field.is_empty()) {
@@ -186,7 +187,7 @@ impl Restore {
         }
         for batch in batches(ops) {
             match self.client.write(&self.wait.request(batch)).await {
-                Ok(reply) => self.wait.judged(&reply)?,
+                Ok(reply) => self.wait.check_met(&reply)?,
                 Err(failure) => {
                     use Kind::{ConditionFailed, Conflict, NoSuchElement, NoSuchKey, WrongKind};
                     let is_changed = matches!(
@@ -200,7 +201,7 @@ impl Restore {
         Ok(true)
     }
 
-    fn ended_early(&self, failure: Failure) -> Failure {
+    fn with_progress(&self, failure: Failure) -> Failure {
         let restored = text::count(self.done.restored, "key");
         failure.because(format!("{restored} restored before it from {}; run it again", self.done.snapshot))
     }
@@ -208,13 +209,13 @@ impl Restore {
 
 /// The operations in requests that a daemon accepts.
 fn batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
-    let (mut batches, mut weight) = (Vec::<Vec<Operation>>::new(), Weight::default());
+    let (mut batches, mut size) = (Vec::<Vec<Operation>>::new(), BatchSize::default());
     for op in ops {
-        weight = weight + Weight::of(&op.op);
-        match batches.last_mut().filter(|_| weight.fits_batch()) {
+        size = size + BatchSize::of(&op.op);
+        match batches.last_mut().filter(|_| size.fits_batch()) {
             Some(batch) => batch.push(op),
             None => {
-                weight = Weight::of(&op.op);
+                size = BatchSize::of(&op.op);
                 batches.push(vec![op]);
             }
         }
@@ -248,21 +249,21 @@ impl Restored {
 }
 
 /// The newest snapshot whose name begins with `wanted`; or `latest`, or `yesterday`.
-fn chosen<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
+fn find_snapshot<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
     let midnight = now.start_of_day().map_or(0, |midnight| midnight.timestamp().as_millisecond());
-    let is_meant = |snapshot: &&Snapshot| match wanted {
+    let is_selected = |snapshot: &&Snapshot| match wanted {
         "latest" => true,
         "yesterday" => i64::try_from(snapshot.at.unix_ms()).is_ok_and(|at| at < midnight),
         _ => snapshot.name.starts_with(wanted),
     };
-    snapshots.iter().find(is_meant).ok_or_else(|| {
+    snapshots.iter().find(is_selected).ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("there is no snapshot {}", printable(wanted)))
             .hint("chinwag snapshots")
     })
 }
 
 /// The present keys that match a pattern, in the order in which a snapshot has them.
-struct Present {
+struct CurrentCells {
     client: Client,
     pattern: Pattern,
     /// The next page; `None` after the last.
@@ -270,10 +271,10 @@ struct Present {
     page: VecDeque<Cell>,
 }
 
-impl Present {
+impl CurrentCells {
     fn new(client: Client, pattern: &Pattern) -> Self {
         let query = CellsQuery { prefix: Some(pattern.prefix().to_owned()), ..CellsQuery::default() };
-        Present { client, pattern: pattern.clone(), query: Some(query), page: VecDeque::new() }
+        CurrentCells { client, pattern: pattern.clone(), query: Some(query), page: VecDeque::new() }
     }
 
     async fn peek(&mut self) -> Result<Option<&Cell>, Failure> {
@@ -305,7 +306,7 @@ mod tests {
     use chinwag_base::WallTime;
 
     #[test]
-    fn a_snapshot_is_named_by_its_beginning_or_by_its_day() {
+    fn a_snapshot_is_selected_by_prefix_or_by_day() {
         let now: Zoned = "2026-12-23T09:00+01:00[Europe/Berlin]".parse().unwrap();
         let at = |hours_ago: u64| {
             WallTime::from_unix_ms(now.timestamp().as_millisecond() as u64 - hours_ago * 3_600_000)
@@ -322,7 +323,7 @@ mod tests {
             snapshot("2026-12-22-220500", 10),
             snapshot("2026-12-21-220500", 33),
         ];
-        let named = |wanted| chosen(&all, wanted, &now).map(|snapshot| snapshot.name.as_str());
+        let named = |wanted| find_snapshot(&all, wanted, &now).map(|snapshot| snapshot.name.as_str());
         assert_eq!(named("latest"), Ok("2026-12-23-060000"));
         assert_eq!(named("yesterday"), Ok("2026-12-22-220500"), "by this machine's midnight");
         assert_eq!(named("2026-12-22"), Ok("2026-12-22-230500"));

@@ -1,13 +1,13 @@
-use super::write::{self, PlaceArgs, WaitArgs};
+use super::write::{self, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Remove elements from a set
 #[derive(Debug, clap::Args)]
 pub(crate) struct RmArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     /// The elements
     #[arg(required = true, value_name = "ELEMENT", allow_negative_numbers = true)]
     elements: Vec<String>,
@@ -16,9 +16,9 @@ pub(crate) struct RmArgs {
 }
 
 impl RmArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let elements = self.elements.iter().map(|e| Bytes::from(e.as_str())).collect();
-        let operation = self.place.write(|key| WriteOp::Rm { key, elements });
-        write::one(context, operation, &self.wait).await
+        let operation = self.target.write(|key| WriteOp::Rm { key, elements });
+        write::run_one(context, operation, &self.wait).await
     }
 }

@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::daemon;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{OverlayName, RootCode};
 use ratatui::crossterm::terminal;
@@ -32,7 +32,7 @@ impl Schema for Root {
 }
 
 impl RootArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let data = context.client()?.status().await?.data;
         let (overlay, code) = daemon::root(&data)?;
         if self.remove {
@@ -53,24 +53,25 @@ impl RootArgs {
         let root = Root { code: code.to_string(), overlay };
         if !context.out.json(&root)? {
             let Root { overlay, code } = &root;
-            context.out.say(&format!("The root code of {overlay}. It evicts every member:"))?;
+            context.out.note(&format!("The root code of {overlay}. It evicts every member:"))?;
             context.out.line(code)?;
-            let remove = context.out.spell("chinwag root --remove");
+            let remove = context.out.localize_hint("chinwag root --remove");
             context
                 .out
-                .say(&format!("Once you have it on paper, delete the key from this machine: {remove}"))?;
+                .note(&format!("Once you have it on paper, delete the key from this machine: {remove}"))?;
         }
         Ok(Exit::Yes)
     }
 }
 
 /// Reads a root code from standard input, where it stays out of the shell's history. A terminal doesn't show it.
-pub(super) fn read_code(context: &mut Context) -> Result<String, End> {
+pub(super) fn read_code(context: &mut Context) -> Result<String, Abort> {
     let mut code = String::new();
     if io::stdin().is_terminal() {
         // Raw mode comes first: input that follows the prompt at once would be echoed otherwise.
         terminal::enable_raw_mode()?;
-        let typed = context.out.prose("Root code (not shown):\r").map(|()| read_raw_line(io::stdin().lock()));
+        let typed =
+            context.out.message("Root code (not shown):\r").map(|()| read_raw_line(io::stdin().lock()));
         terminal::disable_raw_mode()?;
         code = typed??.ok_or_else(|| Failure::new(Kind::Refused, "cancelled; nothing was done"))?;
     } else {
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hidden_line_can_be_corrected_and_cancelled() {
+    fn hidden_input_supports_editing_and_cancelling() {
         let read = |typed: &str| read_raw_line(typed.as_bytes()).unwrap();
         assert_eq!(read("wrong\x15cwrooz\x7ft\rnext").as_deref(), Some("cwroot"));
         assert_eq!([read("cwroot\x03\r"), read("\x04"), read("cwroot")], [None, None, None]);

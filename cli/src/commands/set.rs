@@ -1,6 +1,6 @@
-use super::write::{self, IfArgs, LendArgs, PlaceArgs, WaitArgs};
+use super::write::{self, ExpiryArgs, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::input;
 use chinwag_api::{Exit, WriteOp};
 
@@ -8,12 +8,12 @@ use chinwag_api::{Exit, WriteOp};
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
     /// The value; - reads it from standard input, byte for byte
     #[arg(allow_negative_numbers = true)]
     value: String,
     #[command(flatten)]
-    lend: LendArgs,
+    expiry: ExpiryArgs,
     #[command(flatten)]
     condition: IfArgs,
     #[command(flatten)]
@@ -21,9 +21,9 @@ pub(crate) struct SetArgs {
 }
 
 impl SetArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let value = input::value(&self.value, &mut context.out)?;
-        let operation = self.lend.lend(self.place.write(|key| WriteOp::Set { key, value }));
-        write::one(context, self.condition.on(operation), &self.wait).await
+        let operation = self.expiry.apply(self.target.write(|key| WriteOp::Set { key, value }));
+        write::run_one(context, self.condition.apply(operation), &self.wait).await
     }
 }

@@ -1,6 +1,6 @@
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::text::{self, Side};
+use crate::exit::Abort;
+use crate::render::text::{self, Align};
 use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use chinwag_daemon::snapshots::{self, Snapshot};
@@ -29,7 +29,7 @@ impl Schema for Snapshots {
 }
 
 impl SnapshotsArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         if self.take {
             let taken = client.snapshot().await?;
@@ -40,13 +40,14 @@ impl SnapshotsArgs {
             }
             return Ok(Exit::Yes);
         }
-        let snapshots = listed(&client.status().await?.data)?;
-        let row =
-            |one: &Snapshot| vec![one.name.clone(), time::moment(one.at.unix_ms()), human::size(one.bytes)];
+        let snapshots = list_snapshots(&client.status().await?.data)?;
+        let row = |one: &Snapshot| {
+            vec![one.name.clone(), time::timestamp(one.at.unix_ms()), human::size(one.bytes)]
+        };
         let rows: Vec<Vec<String>> = snapshots.iter().map(row).collect();
         if !context.out.json(&Snapshots { snapshots })? {
             context.out.table(
-                &[("NAME", Side::Left), ("TAKEN", Side::Left), ("SIZE", Side::Right)],
+                &[("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)],
                 &rows,
                 |_| None,
             )?;
@@ -56,7 +57,7 @@ impl SnapshotsArgs {
 }
 
 /// The snapshots in a data directory, the newest first; an error if there are none.
-pub(super) fn listed(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
+pub(super) fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
     let snapshots = snapshots::list(data).map_err(|error| {
         Failure::new(Kind::Permission, format!("cannot read the snapshots in {}", data.display()))
             .because(error.to_string())

@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
@@ -13,7 +13,7 @@ use chinwag_base::key::printable;
 pub(crate) struct StatusArgs {}
 
 impl StatusArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let status = context.client()?.status().await?;
         let exit = if status.healthy { Exit::Yes } else { Exit::No };
         if context.out.json(&status)? {
@@ -57,7 +57,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     lines.push(members);
 
     let keys = text::count(status.keys, "key");
-    lines.push(format!("state    {keys} · digest {:#} · {}", status.digest, spread(status)));
+    lines.push(format!("state    {keys} · digest {:#} · {}", status.digest, sync_state(status)));
     if status.conflicts > 0 {
         let at_least = if status.conflicts >= CONFLICTS_COUNTED_MAX { "at least " } else { "" };
         let keys = text::count(status.conflicts, "key");
@@ -108,7 +108,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
 }
 
 /// `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
-fn spread(status: &Status) -> String {
+fn sync_state(status: &Status) -> String {
     let (InStep { members: in_sync, of }, online) = (status.in_step, status.members.online());
     if of <= 1 {
         return "no other members to sync with".to_owned();

@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::invocation::quoted;
 use crate::{daemon, process};
 use chinwag_api::{Exit, Status, StopRequest, human};
@@ -12,19 +12,19 @@ use chinwag_base::key::printable;
 pub(crate) struct StopArgs {}
 
 impl StopArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let status = client.status().await?;
         let up = up(context, &status);
         let reply = client.stop(StopRequest { restart: false }).await?;
-        process::ended(&reply).await?;
+        process::wait_for_exit(&reply).await?;
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
         let took = human::duration(context.started.elapsed());
         let stays = status.overlay.map(|o| format!("; it stays a member of {}", o.name)).unwrap_or_default();
         context.out.done(&format!("{} has stopped after {took}{stays}", printable(&reply.name)))?;
-        context.out.say(&format!("To start it again: {up}"))?;
+        context.out.note(&format!("To start it again: {up}"))?;
         Ok(Exit::Yes)
     }
 }
@@ -51,5 +51,5 @@ pub(super) fn up(context: &Context, status: &Status) -> String {
             command += &format!(" {}", quoted(words.next().unwrap_or_default()));
         }
     }
-    context.out.spell(&command)
+    context.out.localize_hint(&command)
 }

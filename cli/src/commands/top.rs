@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::top;
 use chinwag_api::{Exit, Failure, Kind};
 
@@ -14,7 +14,7 @@ pub(crate) struct TopArgs {
 }
 
 impl TopArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         if context.out.is_json() {
             let failure = Failure::new(Kind::BadRequest, "`chinwag top` has no JSON");
             return Err(failure.hint("chinwag status --json").hint("chinwag members --json").into());

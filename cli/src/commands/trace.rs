@@ -1,9 +1,9 @@
 use super::write::FieldArgs;
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::text::{Side, UNKNOWN};
-use crate::render::time::moment_ms;
+use crate::exit::Abort;
+use crate::render::text::{Align, UNKNOWN};
+use crate::render::time::timestamp_ms;
 use chinwag_api::{Exit, Trace, TraceMember, TracePath, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
@@ -26,7 +26,7 @@ pub(crate) struct TraceArgs {
 }
 
 impl TraceArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let trace = context.client()?.trace(&self.key, &self.field.field).await?;
         let is_missed = |member: &TraceMember| {
             matches!(member.path, TracePath::Lacks | TracePath::Silent | TracePath::Offline)
@@ -35,10 +35,10 @@ impl TraceArgs {
         if context.out.json(&trace)? {
             return Ok(exit);
         }
-        let columns = [("MEMBER", Side::Left), ("AFTER", Side::Right), ("HOW", Side::Left)];
+        let columns = [("MEMBER", Align::Left), ("AFTER", Align::Right), ("HOW", Align::Left)];
         context.out.table(&columns, &tree(&trace), |_| None)?;
-        let (at, writer) = (moment_ms(trace.written_unix_ms), printable(&trace.writer));
-        context.out.say(&format!("Written {at} by {writer}. Each time is by that member's own clock."))?;
+        let (at, writer) = (timestamp_ms(trace.written_unix_ms), printable(&trace.writer));
+        context.out.note(&format!("Written {at} by {writer}. Each time is by that member's own clock."))?;
         Ok(exit)
     }
 }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_follows_the_way_of_the_write() {
+    fn the_tree_follows_the_route_of_the_write() {
         let rows = of(vec![
             member(1, TracePath::Local, None, Some(2)),
             member(2, TracePath::Pushed, Some(1), Some(41)),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_source_and_a_circle_of_sources_are_shown() {
+    fn a_missing_source_and_a_cycle_of_sources_are_shown() {
         let gone = of(vec![member(3, TracePath::Joined, Some(9), Some(5))]);
         assert_eq!(gone, ["m3 | 5 ms | in a whole value from m9"]);
         let circle = of(vec![

@@ -14,7 +14,7 @@ pub(crate) struct UpArgs {
 
 impl UpArgs {
     /// The error for `-o` and `--socket`, which start no daemon. `wanted` is the overlay of `-o`.
-    pub(crate) fn chooses(&self, wanted: Option<&OverlayName>) -> Failure {
+    pub(crate) fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
         let data = self.daemon.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(
             Kind::BadRequest,
@@ -41,15 +41,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_overlay_is_told_to_need_other_data() {
+    fn up_for_a_second_overlay_suggests_another_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let data = Some(dir.path().to_owned());
         let up = UpArgs { daemon: DaemonArgs { data, ..DaemonArgs::default() } };
         let work: OverlayName = "work".parse().unwrap();
-        assert!(up.chooses(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
-        daemon::found(Some(dir.path()), None, "home".parse().unwrap(), false).unwrap();
-        let failure = up.chooses(Some(&work));
+        assert!(up.selector_error(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
+        daemon::init_overlay(Some(dir.path()), None, "home".parse().unwrap(), false).unwrap();
+        let failure = up.selector_error(Some(&work));
         assert!(failure.tries[0].starts_with("chinwag up --data DIR --init work,"), "{failure}");
-        assert_eq!(up.chooses(Some(&"home".parse().unwrap())).tries, ["chinwag up"]);
+        assert_eq!(up.selector_error(Some(&"home".parse().unwrap())).tries, ["chinwag up"]);
     }
 }

@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::select;
 use chinwag_api::{Exit, Schema, Version};
 use chinwag_base::key::printable;
@@ -24,7 +24,7 @@ impl Schema for Versions {
 }
 
 impl VersionArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         // An unreachable daemon is not an error here.
         let daemon = match select::find(&context.global.selector(), &context.runtime) {
             Ok(Some(client)) => client.version().await.ok(),

@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use std::time::Duration;
@@ -20,12 +20,12 @@ pub(crate) struct WaitArgs {
 }
 
 impl WaitArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let query = ConvergenceQuery { online: self.online, timeout_ms: self.timeout.map(to_ms) };
         let reply = context.client()?.convergence(query).await?;
         let out = &mut context.out;
         if !out.json(&reply)? {
-            if reply.met { out.done(&line(&reply))? } else { out.say(&line(&reply))? }
+            if reply.met { out.done(&line(&reply))? } else { out.note(&line(&reply))? }
         }
         Ok(if reply.met { Exit::Yes } else { Exit::No })
     }

@@ -1,9 +1,9 @@
 use crate::complete;
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
-use crate::render::time::moment_ms;
-use crate::render::value::{place, shown, summary, what};
+use crate::render::time::timestamp_ms;
+use crate::render::value::{change_value, key_path, quoted_value, summary};
 use chinwag_api::{Bytes, Change, Exit, Kind, Position, Watched, What};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -33,49 +33,49 @@ pub(crate) struct WatchArgs {
 }
 
 /// The pause between two attempts to find a stopped daemon.
-const AGAIN_AFTER: Duration = Duration::from_millis(250);
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 impl WatchArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
-        let mut shown = Shown {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let mut printer = WatchPrinter {
             left: self.count,
             after: self.after.clone().map(Position),
             widths: Widths::default(),
             has_begun: false,
         };
         loop {
-            let failure = match self.watch(context, &mut shown).await {
+            let failure = match self.watch(context, &mut printer).await {
                 Ok(()) => return Ok(Exit::Yes),
-                Err(End::Failure(failure)) => failure,
+                Err(Abort::Failure(failure)) => failure,
                 Err(end) => return Err(end),
             };
             // A daemon that was never there, or a mistyped name, is an error at once.
             let is_away =
                 matches!(failure.kind, Kind::Gone | Kind::Unreachable | Kind::Leaving | Kind::Timeout);
-            if !(self.reconnect && shown.has_begun && is_away) {
+            if !(self.reconnect && printer.has_begun && is_away) {
                 return Err(failure.into());
             }
             if failure.kind == Kind::Gone {
-                let text = context.out.paint_prose(Tone::Warning, "the daemon stopped; waiting for it");
-                context.out.say(&text)?;
+                let text = context.out.paint_message(Tone::Warning, "the daemon stopped; waiting for it");
+                context.out.note(&text)?;
             }
-            tokio::time::sleep(AGAIN_AFTER).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
 
     /// Watches until the count is reached or the daemon stops.
-    async fn watch(&self, context: &mut Context, shown: &mut Shown) -> Result<(), End> {
+    async fn watch(&self, context: &mut Context, printer: &mut WatchPrinter) -> Result<(), Abort> {
         let client = context.client()?;
-        let mut watch = client.watch_after(self.pattern.as_deref(), shown.after.as_ref()).await?;
-        while shown.left != Some(0) {
-            shown.show(context, watch.next().await?)?;
+        let mut watch = client.watch_after(self.pattern.as_deref(), printer.after.as_ref()).await?;
+        while printer.left != Some(0) {
+            printer.show(context, watch.next().await?)?;
         }
         Ok(())
     }
 }
 
 /// The state of the output.
-struct Shown {
+struct WatchPrinter {
     /// Changes left to show, if they are counted.
     left: Option<u64>,
     /// The position to continue from.
@@ -85,10 +85,10 @@ struct Shown {
     has_begun: bool,
 }
 
-impl Shown {
-    fn show(&mut self, context: &mut Context, told: Watched) -> Result<(), End> {
+impl WatchPrinter {
+    fn show(&mut self, context: &mut Context, item: Watched) -> Result<(), Abort> {
         let out = &mut context.out;
-        match &told {
+        match &item {
             Watched::Ready(ready) => {
                 self.has_begun = true;
                 self.after = ready.position.clone();
@@ -96,7 +96,7 @@ impl Shown {
             }
             Watched::Change(change) => {
                 if !out.json(change)? {
-                    let line = self.widths.line(change, &moment_ms(change.at_unix_ms));
+                    let line = self.widths.line(change, &timestamp_ms(change.at_unix_ms));
                     out.line(&line)?;
                 }
                 // Between the cells of a reset, changes have none.
@@ -113,8 +113,8 @@ impl Shown {
                 out.json(reset)?;
                 let text =
                     format!("changes are missing: {}; current values follow", printable(&reset.message));
-                let text = out.paint_prose(Tone::Warning, &text);
-                out.say(&text)?;
+                let text = out.paint_message(Tone::Warning, &text);
+                out.note(&text)?;
             }
         }
         Ok(())
@@ -133,8 +133,8 @@ impl Widths {
     const MAX: usize = 40;
 
     fn line(&mut self, change: &Change, at: &str) -> String {
-        let key = place(&change.key, &change.field);
-        let value = what(&change.what);
+        let key = key_path(&change.key, &change.field);
+        let value = change_value(&change.what);
         let origin = printable(&change.origin);
         let grow = |width: &mut usize, text: &str| *width = (*width).max(text.chars().count()).min(Self::MAX);
         grow(&mut self.key, &key);
@@ -147,8 +147,9 @@ impl Widths {
         let is_merge = matches!(change.what, What::Merge { .. });
         // A merge shows the value that all members read now, which need not be the one that has arrived.
         let label = if is_merge { "concurrent with" } else { "was" };
-        let was = (!change.was.is_empty())
-            .then(|| format!("{label} {}", change.was.iter().map(shown).collect::<Vec<_>>().join(", ")));
+        let was = (!change.was.is_empty()).then(|| {
+            format!("{label} {}", change.was.iter().map(quoted_value).collect::<Vec<_>>().join(", "))
+        });
         let concurrent = (change.concurrent && !(is_merge && was.is_some())).then(|| "concurrent".to_owned());
         let notes: Vec<String> = was.into_iter().chain(concurrent).collect();
         if !notes.is_empty() {

@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::process::Stop;
 use crate::select::{self, Selector};
 use crate::web::{Daemons, Server, proxy};
@@ -36,12 +36,12 @@ impl Schema for WebReply {
 }
 
 impl WebArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let daemon = Chosen::new(context);
         match daemon.find(None).await {
             // It may start later; the page says that none answers.
             Err(failure) if failure.kind == Kind::Unreachable => {
-                context.out.say(&format!("{}; the page waits for it", failure.message))?;
+                context.out.note(&format!("{}; the page waits for it", failure.message))?;
             }
             found => drop(found?),
         }
@@ -50,7 +50,7 @@ impl WebArgs {
         let reply = WebReply { url: server.url() };
         if !context.out.json(&reply)? {
             context.out.line(&reply.url)?;
-            context.out.say("Open this address in a browser on this machine. Ctrl-C ends it.")?;
+            context.out.note("Open this address in a browser on this machine. Ctrl-C ends it.")?;
         }
         tokio::select! {
             () = server.serve(proxy(daemon, self.write)) => {}

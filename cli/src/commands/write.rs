@@ -3,10 +3,10 @@
 use crate::complete;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms, ttl};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
-use crate::render::value::{place, shown};
+use crate::render::value::{key_path, quoted_value};
 use chinwag_api::{
     Bytes, Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath,
     Wait, WriteOp, WriteReply, WriteRequest, human,
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The timeout for looking up an interrupted write.
-const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags `--wait` and `--timeout`.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -44,7 +44,7 @@ pub(crate) struct IfArgs {
 
 impl IfArgs {
     /// The operation on this condition.
-    pub(crate) fn on(self, operation: Operation) -> Operation {
+    pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { condition: self.condition, ..operation }
     }
 }
@@ -59,7 +59,7 @@ pub(crate) struct FieldArgs {
 
 /// The key or field that a command writes.
 #[derive(Debug, clap::Args)]
-pub(crate) struct PlaceArgs {
+pub(crate) struct TargetArgs {
     /// The key
     #[arg(add = complete::keys())]
     key: String,
@@ -67,7 +67,7 @@ pub(crate) struct PlaceArgs {
     field: FieldArgs,
 }
 
-impl PlaceArgs {
+impl TargetArgs {
     /// The operation on this key or field.
     pub(crate) fn write(self, op: impl FnOnce(String) -> WriteOp) -> Operation {
         Operation { field: self.field.field, ..op(self.key).into() }
@@ -76,7 +76,7 @@ impl PlaceArgs {
 
 /// The flags `--ttl` and `--ephemeral`.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct LendArgs {
+pub(crate) struct ExpiryArgs {
     /// Expire after this time, such as 30s, 12h or 3d. Each member applies it by its own clock
     #[arg(long, value_name = "TIME", value_parser = ttl, conflicts_with = "ephemeral")]
     ttl: Option<Duration>,
@@ -86,9 +86,9 @@ pub(crate) struct LendArgs {
     ephemeral: bool,
 }
 
-impl LendArgs {
+impl ExpiryArgs {
     /// The operation with this expiry.
-    pub(crate) fn lend(self, operation: Operation) -> Operation {
+    pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { ttl_ms: self.ttl.map(to_ms), ephemeral: self.ephemeral, ..operation }
     }
 }
@@ -100,7 +100,7 @@ impl WaitArgs {
     }
 
     /// An error if the wait was not met.
-    pub(crate) fn judged(&self, reply: &WriteReply) -> Result<(), Failure> {
+    pub(crate) fn check_met(&self, reply: &WriteReply) -> Result<(), Failure> {
         match self.wait {
             Some(wait) if !reply.met => Err(not_met(wait, reply)),
             _ => Ok(()),
@@ -127,7 +127,7 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
         return Failure::new(Kind::Interrupted, "interrupted");
     };
     match look_up(client, last, begun_unix_ms).await {
-        Some(Spread { holders, of }) => {
+        Some(Replication { holders, of }) => {
             Failure::new(Kind::Interrupted, "interrupted: the write is safe on this machine and will spread")
                 .because(format!("{holders} of {of} members hold it so far"))
         }
@@ -137,7 +137,7 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
 }
 
 /// The replication of a write.
-struct Spread {
+struct Replication {
     /// The members that are known to hold it.
     holders: usize,
     /// All members.
@@ -145,7 +145,7 @@ struct Spread {
 }
 
 /// Looks up the write of this operation, which was made at this time or later. `None` if the daemon does not know it.
-async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> Option<Spread> {
+async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> Option<Replication> {
     let look_up = async {
         let me = client.status().await.ok()?.id;
         let trace = client.trace(operation.op.key(), &operation.field).await.ok()?;
@@ -155,32 +155,32 @@ async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> 
         };
         let of = trace.members.len();
         let holders = trace.members.iter().filter(|member| !lacks(member.path)).count();
-        is_ours.then_some(Spread { holders, of })
+        is_ours.then_some(Replication { holders, of })
     };
-    tokio::time::timeout(LOOK_UP_WITHIN, look_up).await.ok().flatten()
+    tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await.ok().flatten()
 }
 
 /// Sends one operation and prints its outcome.
-pub(crate) async fn one(
+pub(crate) async fn run_one(
     context: &mut Context,
     op: impl Into<Operation>,
     wait: &WaitArgs,
-) -> Result<Exit, End> {
+) -> Result<Exit, Abort> {
     let operation = op.into();
     let request = wait.request(vec![operation.clone()]);
     let client = context.client()?;
-    let reply = send(&client, &request).await.map_err(|e| or_try(e, "chinwag keys"))?;
+    let reply = send(&client, &request).await.map_err(|e| with_key_hint(e, "chinwag keys"))?;
     if !context.out.json(&reply)? {
         for result in &reply.results {
-            context.out.line(&format!("{} · {}", outcome(result, &operation), held(&reply)))?;
+            context.out.line(&format!("{} · {}", outcome(result, &operation), replication(&reply)))?;
         }
     }
-    wait.judged(&reply)?;
+    wait.check_met(&reply)?;
     Ok(Exit::Yes)
 }
 
 /// Adds a hint to a missing key, unless the daemon has suggested a similar one.
-pub(crate) fn or_try(failure: Failure, hint: &str) -> Failure {
+pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
     match failure.kind {
         Kind::NoSuchKey if failure.tries.is_empty() => failure.hint(hint),
         _ => failure,
@@ -219,7 +219,7 @@ fn by_state(lacking: &[ReachMember]) -> String {
 }
 
 /// `on 3 of 3 members after 94 ms`.
-pub(crate) fn held(reply: &WriteReply) -> String {
+pub(crate) fn replication(reply: &WriteReply) -> String {
     let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
     format!("on {} of {members} after {took}", reply.holders)
 }
@@ -227,13 +227,13 @@ pub(crate) fn held(reply: &WriteReply) -> String {
 /// The outcome of an operation, on one line.
 pub(crate) fn outcome(outcome: &Outcome, operation: &Operation) -> String {
     let Operation { op, field, .. } = operation;
-    let key = place(op.key(), field);
+    let key = key_path(op.key(), field);
     let elements = |op: &WriteOp| match op {
         WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => text::values(elements),
         _ => String::new(),
     };
-    let said = match outcome {
-        Outcome::Set { value, .. } => format!("{key} = {}", shown(value)),
+    let text = match outcome {
+        Outcome::Set { value, .. } => format!("{key} = {}", quoted_value(value)),
         Outcome::Del { .. } => format!("{key} deleted"),
         Outcome::Incr { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {
@@ -246,8 +246,8 @@ pub(crate) fn outcome(outcome: &Outcome, operation: &Operation) -> String {
         Outcome::Disable { .. } => format!("{key} off"),
     };
     match (operation.ttl_ms, operation.ephemeral) {
-        (Some(ms), _) => format!("{said} for {}", human::duration_ms(ms as f64)),
-        (_, true) => format!("{said} while this daemon runs"),
-        _ => said,
+        (Some(ms), _) => format!("{text} for {}", human::duration_ms(ms as f64)),
+        (_, true) => format!("{text} while this daemon runs"),
+        _ => text,
     }
 }

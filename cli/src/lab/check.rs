@@ -4,9 +4,9 @@
 //! Steps over their budget are marked.
 
 use super::child::{self, Child};
-use super::{Lab, POLL, STEP_TIMEOUT};
+use super::{Lab, POLL_INTERVAL, STEP_TIMEOUT};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::{
@@ -32,7 +32,7 @@ const RECORD: &str = "held by its owners";
 
 /// The result of one step.
 #[derive(Debug, Serialize)]
-struct Seen {
+struct StepResult {
     step: Step,
     ok: bool,
     what: String,
@@ -50,7 +50,7 @@ struct CheckReply {
     ok: bool,
     daemons: usize,
     over_budget: usize,
-    steps: Vec<Seen>,
+    steps: Vec<StepResult>,
 }
 
 impl Schema for CheckReply {
@@ -77,34 +77,34 @@ struct Check<'a> {
     lab: &'a mut Lab,
     context: &'a mut Context,
     step: Step,
-    seen: Vec<Seen>,
+    results: Vec<StepResult>,
 }
 
 /// Runs all steps, or up to the first that fails. The lab is stopped by the last of them.
-pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, End> {
+pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, Abort> {
     let daemons = lab.count;
-    let mut check = Check { lab, context, step: Step::Agree, seen: Vec::new() };
+    let mut check = Check { lab, context, step: Step::Agree, results: Vec::new() };
     for step in STEPS {
         check.step = step;
         let begun = Instant::now();
         // Each step has its own limits; this one catches a hang elsewhere.
-        let result = tokio::time::timeout(STEP_TIMEOUT * 2, check.take(step)).await;
+        let result = tokio::time::timeout(STEP_TIMEOUT * 2, check.run_step(step)).await;
         check.lab.log.collect();
         let ended = || Err(Failure::new(Kind::Timeout, "the step does not end").into());
         let failure = match result.unwrap_or_else(|_| ended()) {
             Ok(()) => continue,
-            Err(End::Failure(failure)) => failure,
+            Err(Abort::Failure(failure)) => failure,
             Err(end) => return Err(end),
         };
-        check.note(failure.message, begun.elapsed(), None, Some(failure.because))?;
+        check.record_result(failure.message, begun.elapsed(), None, Some(failure.because))?;
         // The later steps need the daemons.
         if !keep_going || step == Step::Agree {
             break;
         }
     }
-    let Check { context, seen: steps, .. } = check;
-    let failed = steps.iter().filter(|seen| !seen.ok).count();
-    let over_budget = steps.iter().filter(|seen| seen.over_budget).count();
+    let Check { context, results: steps, .. } = check;
+    let failed = steps.iter().filter(|results| !results.ok).count();
+    let over_budget = steps.iter().filter(|results| results.over_budget).count();
     if context.out.json(&CheckReply { ok: failed == 0, daemons, over_budget, steps })? {
         return Ok(if failed == 0 { Exit::Yes } else { Exit::No });
     }
@@ -136,7 +136,7 @@ async fn find_record(through: &Child) -> Result<(), Failure> {
 }
 
 impl Check<'_> {
-    async fn take(&mut self, step: Step) -> Result<(), End> {
+    async fn run_step(&mut self, step: Step) -> Result<(), Abort> {
         match step {
             Step::Agree => self.agree().await,
             Step::Write => self.write().await,
@@ -149,18 +149,18 @@ impl Check<'_> {
     }
 
     /// Records a passed step with its duration.
-    fn works(&mut self, what: String, took: Duration, budget: Option<Duration>) -> Result<(), End> {
-        self.note(what, took, budget, None)
+    fn pass(&mut self, what: String, took: Duration, budget: Option<Duration>) -> Result<(), Abort> {
+        self.record_result(what, took, budget, None)
     }
 
     /// Records and prints a step's result. It has failed if `because` is given.
-    fn note(
+    fn record_result(
         &mut self,
         what: String,
         took: Duration,
         budget: Option<Duration>,
         because: Option<Vec<String>>,
-    ) -> Result<(), End> {
+    ) -> Result<(), Abort> {
         let out = &mut self.context.out;
         let ms = |d: Duration| (d.as_secs_f64() * 1e6).round() / 1e3;
         let (ok, over_budget) = (because.is_none(), budget.is_some_and(|budget| took > budget));
@@ -182,26 +182,26 @@ impl Check<'_> {
                 out.line(&format!("    {}", printable(why)))?;
             }
         }
-        self.seen.push(Seen { step: self.step, ok, what, took_ms, budget_ms, over_budget, because });
+        self.results.push(StepResult { step: self.step, ok, what, took_ms, budget_ms, over_budget, because });
         Ok(())
     }
 
-    async fn agree(&mut self) -> Result<(), End> {
+    async fn agree(&mut self) -> Result<(), Abort> {
         self.lab.start(self.context, false).await?;
-        let members = self.lab.agreed(self.context.started + STEP_TIMEOUT).await?.len();
+        let members = self.lab.wait_converged(self.context.started + STEP_TIMEOUT).await?.len();
         let took = self.context.started.elapsed();
-        self.works(format!("{members} members agree"), took, Some(AGREE_BUDGET))
+        self.pass(format!("{members} members agree"), took, Some(AGREE_BUDGET))
     }
 
     /// The labels and clients of the first, which writes, and of the last, which reads.
-    fn ends(&self) -> Result<[(String, Client); 2], Failure> {
+    fn writer_and_reader(&self) -> Result<[(String, Client); 2], Failure> {
         let (first, last) = (&self.lab.children[0], &self.lab.children[self.lab.count - 1]);
         Ok([(first.label().to_owned(), first.client()?), (last.label().to_owned(), last.client()?)])
     }
 
     /// One cell of each type through the first, read through the last.
-    async fn write(&mut self) -> Result<(), End> {
-        let [(from, writes), (to, reads)] = self.ends()?;
+    async fn write(&mut self) -> Result<(), Abort> {
+        let [(from, writes), (to, reads)] = self.writer_and_reader()?;
         let key = |kind: &str| format!("check/{kind}");
         type Holds = fn(&Content) -> bool;
         let ops: [(&str, WriteOp, Holds); 3] = [
@@ -229,7 +229,7 @@ impl Check<'_> {
                 let what = format!("{to} reads another {kind} than {from} wrote");
                 return Err(failed(what, format!("it reads {got:?}")).into());
             }
-            self.works(format!("a {kind} written through {from}, read through {to}"), begun.elapsed(), None)?;
+            self.pass(format!("a {kind} written through {from}, read through {to}"), begun.elapsed(), None)?;
         }
         let begun = Instant::now();
         if let Some(got) =
@@ -238,44 +238,40 @@ impl Check<'_> {
             let what = format!("{to} still reads what {from} deleted");
             return Err(failed(what, format!("it reads {got:?}")).into());
         }
-        self.works(format!("the register deleted through {from}, gone from {to}"), begun.elapsed(), None)
+        self.pass(format!("the register deleted through {from}, gone from {to}"), begun.elapsed(), None)
     }
 
     /// A record of the DHT, put through the first and found through the last.
-    async fn record(&mut self) -> Result<(), End> {
-        let [(from, writes), (to, _)] = self.ends()?;
+    async fn record(&mut self) -> Result<(), Abort> {
+        let [(from, writes), (to, _)] = self.writer_and_reader()?;
         let begun = Instant::now();
         let op = DhtOp::Set { value: RECORD.into() };
         writes.dht_write(&DhtWrite::new(RECORD_KEY, op)).await?;
-        self.works(format!("a record put through {from}"), begun.elapsed(), None)?;
+        self.pass(format!("a record put through {from}"), begun.elapsed(), None)?;
         let begun = Instant::now();
         find_record(&self.lab.children[self.lab.count - 1]).await?;
-        self.works(format!("the record found through {to}"), begun.elapsed(), None)
+        self.pass(format!("the record found through {to}"), begun.elapsed(), None)
     }
 
     /// `kill -9` of the last: all others suspect it and then see it down, and no other member is accused. The record is
     /// still found, with one of its owners dead.
-    async fn kill(&mut self) -> Result<(), End> {
+    async fn kill(&mut self) -> Result<(), Abort> {
         let victim = self.lab.count - 1;
         let begun = Instant::now();
         self.lab.children[victim].kill().await;
         let name = self.lab.children[victim].name().to_owned();
-        self.until(&name, |state| state != MemberState::Alive, "suspect").await?;
-        self.works(
-            format!("{name} killed with -9, suspected by all"),
-            begun.elapsed(),
-            Some(SUSPECT_BUDGET),
-        )?;
-        self.until(&name, |state| state == MemberState::Down, "see down").await?;
-        self.works(format!("{name} down for all, nobody else accused"), begun.elapsed(), Some(DOWN_BUDGET))?;
+        self.wait_for_state(&name, |state| state != MemberState::Alive, "suspect").await?;
+        self.pass(format!("{name} killed with -9, suspected by all"), begun.elapsed(), Some(SUSPECT_BUDGET))?;
+        self.wait_for_state(&name, |state| state == MemberState::Down, "see down").await?;
+        self.pass(format!("{name} down for all, nobody else accused"), begun.elapsed(), Some(DOWN_BUDGET))?;
         let begun = Instant::now();
         let reader = &self.lab.children[1];
         find_record(reader).await?;
         let what = format!("the record found through {}, with an owner dead", reader.label());
-        self.works(what, begun.elapsed(), None)
+        self.pass(what, begun.elapsed(), None)
     }
 
-    async fn restart(&mut self) -> Result<(), End> {
+    async fn restart(&mut self) -> Result<(), Abort> {
         let victim = self.lab.count - 1;
         let label = self.lab.children[victim].label().to_owned();
         // A write that the killed daemon misses.
@@ -288,36 +284,36 @@ impl Check<'_> {
         };
         let begun = Instant::now();
         let mut child = self.lab.spawn(&label, None)?;
-        child.wait_until_up(&self.lab.ground.runtime, STEP_TIMEOUT).await?;
+        child.wait_until_up(&self.lab.lab_dir.runtime, STEP_TIMEOUT).await?;
         self.lab.children[victim] = child;
-        let members = self.lab.agreed(begun + STEP_TIMEOUT).await?.len();
+        let members = self.lab.wait_converged(begun + STEP_TIMEOUT).await?.len();
         let took = begun.elapsed();
         let cell = self.lab.children[victim].client()?.cell("check/counter", &CellQuery::default()).await?;
         if cell.content != (Content::Counter { count: *expected }) {
             let why = format!("it reads {:?}", cell.content);
             return Err(failed(format!("{label} lacks what it missed"), why).into());
         }
-        self.works(format!("{label} restarted, {members} members agree again"), took, None)
+        self.pass(format!("{label} restarted, {members} members agree again"), took, None)
     }
 
     /// A clean stop of the second, seen by all others.
-    async fn goodbye(&mut self) -> Result<(), End> {
+    async fn goodbye(&mut self) -> Result<(), Abort> {
         let stopping = 1;
         let begun = Instant::now();
         let name = self.lab.children[stopping].name().to_owned();
         self.lab.children[stopping].client()?.stop(chinwag_api::StopRequest::default()).await?;
-        self.until(&name, |state| state == MemberState::Stopped, "see that it stopped").await?;
+        self.wait_for_state(&name, |state| state == MemberState::Stopped, "see that it stopped").await?;
         let took = begun.elapsed();
         if !self.lab.children[stopping].wait_until_ended(begun + STEP_TIMEOUT).await {
             return Err(
                 Failure::new(Kind::CheckFailed, format!("{name} said goodbye but did not end")).into()
             );
         }
-        clean(&self.lab.children[stopping])?;
-        self.works(format!("{name} stopped cleanly, seen by all"), took, Some(GOODBYE_BUDGET))
+        check_clean_exit(&self.lab.children[stopping])?;
+        self.pass(format!("{name} stopped cleanly, seen by all"), took, Some(GOODBYE_BUDGET))
     }
 
-    async fn stop(&mut self) -> Result<(), End> {
+    async fn stop(&mut self) -> Result<(), Abort> {
         let begun = Instant::now();
         let running: Vec<usize> =
             (0..self.lab.children.len()).filter(|i| self.lab.children[*i].is_running()).collect();
@@ -326,13 +322,18 @@ impl Check<'_> {
             return Err(failed("a daemon did not end in time".to_owned(), why).into());
         }
         for number in running {
-            clean(&self.lab.children[number])?;
+            check_clean_exit(&self.lab.children[number])?;
         }
-        self.works("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
+        self.pass("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
     }
 
     /// Waits until all others see the member in a wanted state. Fails if one of them accuses a running member.
-    async fn until(&self, name: &str, wanted: fn(MemberState) -> bool, verb: &str) -> Result<(), Failure> {
+    async fn wait_for_state(
+        &self,
+        name: &str,
+        wanted: fn(MemberState) -> bool,
+        verb: &str,
+    ) -> Result<(), Failure> {
         let begun = Instant::now();
         let observers = self.lab.children.iter().filter(|c| c.is_running() && c.name() != name);
         let observers: Vec<(&str, Client)> =
@@ -360,7 +361,7 @@ impl Check<'_> {
                 failure.because = unconvinced;
                 return Err(failure);
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -379,7 +380,7 @@ async fn read_after(writes: &Client, reads: &Client, op: WriteOp) -> Result<Opti
 }
 
 /// Whether a daemon that was asked to end did so without an error.
-fn clean(child: &Child) -> Result<(), Failure> {
+fn check_clean_exit(child: &Child) -> Result<(), Failure> {
     match child.exit_status() {
         Some(status) if !status.success() => {
             let what = format!("{} (pid {}) ended with an error", child.name(), child.pid());

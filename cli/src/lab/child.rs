@@ -1,7 +1,7 @@
 //! One daemon of a lab, as a process.
 
-use super::POLL;
-use super::dir::Ground;
+use super::POLL_INTERVAL;
+use super::dir::LabDir;
 use crate::render::text;
 use chinwag_api::runtime::{Entry, RUNTIME_DIR_ENV, Runtime};
 use chinwag_api::{Client, Failure, Kind};
@@ -47,7 +47,7 @@ pub(super) struct Child {
 impl Child {
     /// Starts a daemon. It returns at once.
     pub(super) fn spawn(
-        ground: &Ground,
+        lab_dir: &LabDir,
         name: &str,
         invite: Option<&str>,
         profile: Option<&str>,
@@ -56,10 +56,10 @@ impl Child {
         let failed = |error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot start {name}")).because(error.to_string())
         };
-        ground.keep_settings(name)?;
+        lab_dir.write_default_config(name)?;
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(["up", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
-        command.arg(ground.data(name)).env(RUNTIME_DIR_ENV, ground.runtime.path());
+        command.arg(lab_dir.data(name)).env(RUNTIME_DIR_ENV, lab_dir.runtime.path());
         if let Some(profile) = profile {
             command.args(["--profile", profile]);
         }
@@ -67,7 +67,7 @@ impl Child {
             command.env_remove(variable);
         }
         // Command lines are visible to all users, and the environment is not.
-        if let Some(invite) = invite.filter(|_| !ground.has_papers(name)) {
+        if let Some(invite) = invite.filter(|_| !lab_dir.has_papers(name)) {
             command.env("CHINWAG_JOIN", invite);
         }
         // In a group of its own, so that Ctrl-C reaches the lab alone, which then ends them in order.
@@ -140,18 +140,18 @@ impl Child {
     pub(super) async fn wait_until_up(
         &mut self,
         runtime: &Runtime,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Failure> {
-        let give_up = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             if self.is_up(runtime)? {
                 return Ok(());
             }
-            self.still_runs()?;
-            if Instant::now() > give_up {
+            self.check_running()?;
+            if Instant::now() > deadline {
                 return Err(Failure::new(Kind::Timeout, format!("{} does not answer", self.name)));
             }
-            tokio::time::sleep(POLL / 2).await;
+            tokio::time::sleep(POLL_INTERVAL / 2).await;
         }
     }
 
@@ -171,13 +171,13 @@ impl Child {
     }
 
     /// Whether it has come up since the last call.
-    pub(super) fn has_come_up(&mut self, runtime: &Runtime) -> bool {
+    pub(super) fn poll_started(&mut self, runtime: &Runtime) -> bool {
         !self.listens() && self.is_running() && self.is_up(runtime).unwrap_or(false)
     }
 
     /// Waits until it belongs to the overlay and knows another member. Returns the time since its start.
-    pub(super) async fn wait_until_joined(&mut self, patience: Duration) -> Result<Duration, Failure> {
-        let give_up = Instant::now() + patience;
+    pub(super) async fn wait_until_joined(&mut self, timeout: Duration) -> Result<Duration, Failure> {
+        let deadline = Instant::now() + timeout;
         let client = self.client()?;
         loop {
             let status = client.status().await?;
@@ -188,15 +188,15 @@ impl Child {
                 }
                 return Ok(self.spawned.elapsed());
             }
-            self.still_runs()?;
-            if Instant::now() > give_up {
+            self.check_running()?;
+            if Instant::now() > deadline {
                 return Err(Failure::new(Kind::Timeout, format!("{} has not joined", self.name)));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn still_runs(&mut self) -> Result<(), Failure> {
+    fn check_running(&mut self) -> Result<(), Failure> {
         match self.has_ended() {
             Some(how) => Err(Failure::new(Kind::Gone, format!("{} has ended: {how}", self.name))),
             None => Ok(()),
@@ -244,17 +244,17 @@ impl Child {
     }
 
     /// Asks it to stop. A paused daemon is resumed, by whatever it was paused.
-    pub(super) fn ask_to_end(&self) {
+    pub(super) fn terminate(&self) {
         self.signal(Signal::Terminate);
         self.signal(Signal::Resume);
     }
 
     /// Waits until it has ended, and kills it when it takes too long. Returns whether it ended by itself.
-    pub(super) async fn wait_until_ended(&mut self, give_up: Instant) -> bool {
+    pub(super) async fn wait_until_ended(&mut self, deadline: Instant) -> bool {
         if !self.is_running() {
             return true;
         }
-        match tokio::time::timeout_at(give_up.into(), self.process.wait()).await {
+        match tokio::time::timeout_at(deadline.into(), self.process.wait()).await {
             Ok(status) => {
                 self.ended = status.ok();
                 true

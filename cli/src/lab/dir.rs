@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 const TRIES_MAX: u32 = 1_000;
 
 /// The directory, and the runtime directory of its daemons.
-pub(crate) struct Ground {
+pub(crate) struct LabDir {
     dir: PathBuf,
     is_temporary: bool,
     pub(super) runtime: Runtime,
 }
 
-impl Ground {
+impl LabDir {
     /// The directory `dir`, or a temporary one. The daemons of a private lab have a runtime directory of their own.
     pub(crate) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
         let (dir, is_temporary) = match dir {
@@ -30,7 +30,7 @@ impl Ground {
             None => (temporary()?, true),
         };
         let runtime = if private { Runtime::at(dir.join("run")) } else { runtime.clone() };
-        Ok(Ground { dir, is_temporary, runtime })
+        Ok(LabDir { dir, is_temporary, runtime })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -48,17 +48,17 @@ impl Ground {
     }
 
     /// Creates the overlay, unless an earlier lab in the same directory has.
-    pub(super) fn found(&self, name: &str) -> Result<(), Failure> {
+    pub(super) fn init_overlay(&self, name: &str) -> Result<(), Failure> {
         if self.has_papers(name) {
             return Ok(());
         }
         let overlay = "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is no overlay's name"))?;
-        daemon::found(Some(&self.data(name)), name.parse().ok(), overlay, true).map(|_| ())
+        daemon::init_overlay(Some(&self.data(name)), name.parse().ok(), overlay, true).map(|_| ())
     }
 
     /// Writes a daemon's settings into its data directory, so that `chinwagd --data DIR/NAME` runs that very daemon
     /// again. Settings that are there already stay.
-    pub(super) fn keep_settings(&self, name: &str) -> Result<(), Failure> {
+    pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");
         let write = || -> io::Result<()> {
@@ -79,7 +79,7 @@ impl Ground {
     }
 }
 
-impl Drop for Ground {
+impl Drop for LabDir {
     fn drop(&mut self) {
         if self.is_temporary && !self.is_in_use() {
             // The system cleans its temporary directory eventually.
@@ -114,36 +114,36 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn a_temporary_ground_is_closed_to_others_and_goes_away() {
+    fn a_temporary_lab_directory_is_private_and_removed_on_drop() {
         let runtime = Runtime::at("/nowhere");
-        let ground = Ground::new(None, true, &runtime).unwrap();
-        let dir = ground.dir().to_owned();
+        let lab_dir = LabDir::new(None, true, &runtime).unwrap();
+        let dir = lab_dir.dir().to_owned();
         assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
-        assert_eq!(ground.runtime.path(), dir.join("run"));
-        let other = Ground::new(None, false, &runtime).unwrap();
+        assert_eq!(lab_dir.runtime.path(), dir.join("run"));
+        let other = LabDir::new(None, false, &runtime).unwrap();
         assert_ne!(other.dir(), dir);
         assert_eq!(other.runtime, runtime);
-        drop(ground);
+        drop(lab_dir);
         assert!(!dir.exists());
     }
 
     #[test]
-    fn settings_are_kept_once_and_never_overwritten() {
+    fn an_existing_config_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
-        let ground = Ground::new(Some(dir.path()), true, &Runtime::at("/nowhere")).unwrap();
-        ground.keep_settings("alpha").unwrap();
-        let path = ground.data("alpha").join("config.toml");
+        let lab_dir = LabDir::new(Some(dir.path()), true, &Runtime::at("/nowhere")).unwrap();
+        lab_dir.write_default_config("alpha").unwrap();
+        let path = lab_dir.data("alpha").join("config.toml");
         assert!(fs::read_to_string(&path).unwrap().starts_with("name = \"alpha\"\nlisten = "));
         fs::write(&path, "name = \"mine\"").unwrap();
-        ground.keep_settings("alpha").unwrap();
+        lab_dir.write_default_config("alpha").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "name = \"mine\"");
     }
 
     #[test]
-    fn a_named_ground_stays() {
+    fn a_named_lab_directory_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let named = dir.path().join("a/b");
-        drop(Ground::new(Some(&named), true, &Runtime::at("/nowhere")).unwrap());
+        drop(LabDir::new(Some(&named), true, &Runtime::at("/nowhere")).unwrap());
         assert!(named.exists());
     }
 }

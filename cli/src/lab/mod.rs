@@ -11,16 +11,16 @@ mod page;
 
 use crate::context::Context;
 use crate::daemon;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::web::Server;
 use child::{Child, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
-pub(crate) use dir::Ground;
+pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
-use page::{Job, Remote};
+use page::{Job, LabHandle};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ pub(crate) const DAEMONS_MAX: u8 = 64;
 /// The timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which daemons are polled. A request costs well below a millisecond.
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The first names; then node11, node12 and so on.
 const NAMES: [&str; 10] =
     ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta", "iota", "kappa"];
@@ -63,7 +63,7 @@ impl Schema for LabReply {
 
 /// The daemons and their directories.
 pub(crate) struct Lab {
-    ground: Ground,
+    lab_dir: LabDir,
     children: Vec<Child>,
     count: usize,
     profile: Option<String>,
@@ -74,39 +74,39 @@ pub(crate) struct Lab {
 
 impl Lab {
     /// A lab of `count` daemons, none of which runs yet.
-    pub(crate) fn new(count: usize, ground: Ground, profile: Option<String>) -> Self {
-        Lab { ground, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() }
+    pub(crate) fn new(count: usize, lab_dir: LabDir, profile: Option<String>) -> Self {
+        Lab { lab_dir, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() }
     }
 
     /// Starts the daemons, waits until they agree, and prints their logs until all have ended.
-    pub(crate) async fn run(&mut self, context: &mut Context, with_page: bool) -> Result<Exit, End> {
+    pub(crate) async fn run(&mut self, context: &mut Context, with_page: bool) -> Result<Exit, Abort> {
         self.start(context, true).await?;
-        let statuses = self.agreed(context.started + STEP_TIMEOUT).await?;
-        let (remote, jobs) = Remote::new();
+        let statuses = self.wait_converged(context.started + STEP_TIMEOUT).await?;
+        let (handle, jobs) = LabHandle::new();
         if with_page {
             let server = Server::bind(0).await?;
-            self.tell_agreed(context, &statuses, Some(server.url()))?;
-            tokio::spawn(server.serve(remote.routes()));
+            self.print_converged(context, &statuses, Some(server.url()))?;
+            tokio::spawn(server.serve(handle.routes()));
         } else {
-            self.tell_agreed(context, &statuses, None)?;
-            drop(remote);
+            self.print_converged(context, &statuses, None)?;
+            drop(handle);
         }
         self.follow(context, jobs).await
     }
 
     /// Starts the first, then all others at once, which join by its invite.
-    async fn start(&mut self, context: &mut Context, aloud: bool) -> Result<(), End> {
+    async fn start(&mut self, context: &mut Context, verbose: bool) -> Result<(), Abort> {
         let first = name(0);
-        self.ground.found(&first)?;
+        self.lab_dir.init_overlay(&first)?;
         let mut alpha = self.spawn(&first, None)?;
-        alpha.wait_until_up(&self.ground.runtime, STEP_TIMEOUT).await?;
-        let tell = |context: &mut Context, child: &Child, note: &str| -> Result<(), End> {
-            if aloud && !context.out.is_json() {
+        alpha.wait_until_up(&self.lab_dir.runtime, STEP_TIMEOUT).await?;
+        let print = |context: &mut Context, child: &Child, note: &str| -> Result<(), Abort> {
+            if verbose && !context.out.is_json() {
                 context.out.line(&child.line(note))?;
             }
             Ok(())
         };
-        tell(context, &alpha, "")?;
+        print(context, &alpha, "")?;
         let through = alpha.name().to_owned();
         let client = alpha.client()?;
         self.children.push(alpha);
@@ -122,30 +122,30 @@ impl Lab {
         let begun = Instant::now();
         for number in 1..self.count {
             let child = &mut self.children[number];
-            child.wait_until_up(&self.ground.runtime, STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
+            child.wait_until_up(&self.lab_dir.runtime, STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
             let took = child.wait_until_joined(STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
             let note = format!("joined {through} in {}", human::duration(took));
-            tell(context, &self.children[number], &note)?;
+            print(context, &self.children[number], &note)?;
         }
         Ok(())
     }
 
     fn spawn(&self, name: &str, invite: Option<&str>) -> Result<Child, Failure> {
-        Child::spawn(&self.ground, name, invite, self.profile.as_deref(), self.log.writer())
+        Child::spawn(&self.lab_dir, name, invite, self.profile.as_deref(), self.log.writer())
     }
 
     /// Waits until all that run see each other alive and hold the same state.
-    async fn agreed(&self, give_up: Instant) -> Result<Vec<Status>, Failure> {
+    async fn wait_converged(&self, deadline: Instant) -> Result<Vec<Status>, Failure> {
         loop {
             let last = match self.statuses().await {
                 Ok(statuses) if agree(&statuses) => return Ok(statuses),
-                Ok(statuses) => seen(&statuses),
+                Ok(statuses) => describe(&statuses),
                 Err(failure) => failure.to_string(),
             };
-            if Instant::now() > give_up {
+            if Instant::now() > deadline {
                 return Err(Failure::new(Kind::CheckFailed, "the daemons do not agree").because(last));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -155,16 +155,16 @@ impl Lab {
         try_join_all(running.map(async |child| child.client()?.status().await)).await
     }
 
-    fn tell_agreed(
+    fn print_converged(
         &self,
         context: &mut Context,
         statuses: &[Status],
         url: Option<String>,
-    ) -> Result<(), End> {
+    ) -> Result<(), Abort> {
         let after = context.started.elapsed();
         let digest = statuses.first().map(|s| s.digest).unwrap_or_default();
         let members = statuses.iter().map(member).collect();
-        let (after_ms, dir) = (after.as_millis() as u64, self.ground.dir().to_owned());
+        let (after_ms, dir) = (after.as_millis() as u64, self.lab_dir.dir().to_owned());
         let reply = LabReply { members, digest, after_ms, dir, url };
         if context.out.json(&reply)? {
             return Ok(());
@@ -191,7 +191,7 @@ impl Lab {
             }
             None => context.out.line("Next, in another terminal:")?,
         }
-        if let Some(dir) = context.global.called.dir_to_add() {
+        if let Some(dir) = context.global.invocation.dir_to_add() {
             context.out.line(&format!("  {}", export(&dir)))?;
         }
         context.out.line(&format!("  chinwag -n {first} set greeting hello"))?;
@@ -205,7 +205,7 @@ impl Lab {
     }
 
     /// Prints what the daemons log and does what the page asks, until all of them have ended.
-    async fn follow(&mut self, context: &mut Context, mut jobs: mpsc::Receiver<Job>) -> Result<Exit, End> {
+    async fn follow(&mut self, context: &mut Context, mut jobs: mpsc::Receiver<Job>) -> Result<Exit, Abort> {
         // The page can start daemons again.
         let has_page = !jobs.is_closed();
         let mut check = tokio::time::interval(Duration::from_millis(200));
@@ -216,22 +216,22 @@ impl Lab {
                     let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
                     let name = self.children.get(number).map_or(line.source.as_str(), Child::name);
                     let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
-                    let source = context.out.paint_prose(Tone::Source(number), &format!("{name:<width$}"));
-                    let text = shown(&line.text, context.out.has_prose_color());
-                    context.out.prose(&format!("{source}  {text}"))?;
+                    let source = context.out.paint_message(Tone::Source(number), &format!("{name:<width$}"));
+                    let text = format_log_line(&line.text, context.out.has_message_color());
+                    context.out.message(&format!("{source}  {text}"))?;
                 }
                 Some(job) = jobs.recv() => job(self),
                 _ = check.tick() => {
                     for number in 0..self.children.len() {
                         let child = &mut self.children[number];
-                        if child.has_come_up(&self.ground.runtime) && !self.cut.is_empty() {
-                            let orders = self.cut_orders(Some(self.children[number].name()));
-                            tokio::spawn(page::carry_out(orders));
+                        if child.poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
+                            let requests = self.cut_requests(Some(self.children[number].name()));
+                            tokio::spawn(page::send_cuts(requests));
                         }
                     }
                     for child in &mut self.children {
                         if let Some(how) = child.has_ended() {
-                            context.out.prose(&format!("{} has ended: {how}", child.name()))?;
+                            context.out.message(&format!("{} has ended: {how}", child.name()))?;
                         }
                     }
                     if !has_page && !self.children.iter().any(Child::is_running) {
@@ -245,12 +245,12 @@ impl Lab {
     /// Stops all, and kills those that take too long. Returns whether all ended by themselves.
     pub(crate) async fn stop(&mut self) -> bool {
         for child in &self.children {
-            child.ask_to_end();
+            child.terminate();
         }
-        let give_up = Instant::now() + child::END_TIMEOUT;
+        let deadline = Instant::now() + child::END_TIMEOUT;
         let mut in_time = true;
         for child in &mut self.children {
-            in_time &= child.wait_until_ended(give_up).await;
+            in_time &= child.wait_until_ended(deadline).await;
         }
         in_time
     }
@@ -266,8 +266,11 @@ impl Lab {
     pub(crate) fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
-        let lines: Vec<String> =
-            self.log.last(LINES).map(|l| format!("{}: {}", l.source, shown(&l.text, false))).collect();
+        let lines: Vec<String> = self
+            .log
+            .last(LINES)
+            .map(|l| format!("{}: {}", l.source, format_log_line(&l.text, false)))
+            .collect();
         failure.because.extend(lines);
         failure
     }
@@ -280,7 +283,7 @@ fn agree(statuses: &[Status]) -> bool {
     statuses.iter().all(|s| s.members.alive == all && s.members.suspect == 0 && Some(s.digest) == digest)
 }
 
-fn seen(statuses: &[Status]) -> String {
+fn describe(statuses: &[Status]) -> String {
     let one = |s: &Status| format!("{} sees {} alive, digest {:#}", s.name, s.members.alive, s.digest);
     statuses.iter().map(one).collect::<Vec<_>>().join("; ")
 }
@@ -304,7 +307,7 @@ fn export(dir: &Path) -> String {
 }
 
 /// A daemon's event as `chinwag logs` shows it on a terminal. Other output, such as an error, stays as it is.
-fn shown(line: &str, color: bool) -> String {
+fn format_log_line(line: &str, color: bool) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
         Ok(event) => daemon::line(&event, daemon::Style { local_time: true, color }),
         Err(_) => printable(line).into_owned(),
@@ -327,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_do_not_repeat() {
+    fn daemon_names_are_unique_and_valid() {
         let names: std::collections::BTreeSet<String> = (0..usize::from(DAEMONS_MAX)).map(name).collect();
         assert_eq!(names.len(), usize::from(DAEMONS_MAX));
         assert_eq!((name(0), name(9), name(10)), ("alpha".into(), "kappa".into(), "node11".into()));
@@ -338,15 +341,15 @@ mod tests {
     #[test]
     fn the_log_of_a_lab_has_local_times() {
         let event = r#"{"at_unix_ms":1797602602118,"level":"info","event":"member.alive","fields":{"away_ms":52000}}"#;
-        let line = shown(event, false);
+        let line = format_log_line(event, false);
         assert!(line.ends_with(":22.118 INFO  member.alive    away=52s") && !line.contains('Z'), "{line}");
         for other in ["", "error: port 7171 is taken", "thread 'main' panicked"] {
-            assert_eq!(shown(other, true), other);
+            assert_eq!(format_log_line(other, true), other);
         }
     }
 
     #[test]
-    fn a_program_outside_of_path_is_added_to_it() {
+    fn the_export_line_adds_the_directory_to_path() {
         assert_eq!(export(Path::new("/opt/x/debug")), "export PATH=\"/opt/x/debug:$PATH\"");
     }
 }

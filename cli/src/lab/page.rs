@@ -4,7 +4,7 @@
 //! The lab owns its daemons in one task. The server's requests send it closures, which it runs between two lines of the log.
 
 use super::child::Child;
-use super::{Lab, POLL};
+use super::{Lab, POLL_INTERVAL};
 use crate::web::{Daemons, Refused, Reply, proxy};
 use axum::Router;
 use axum::body::Bytes;
@@ -28,7 +28,7 @@ pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
 
 /// The lab, as the server's requests use it.
 #[derive(Clone)]
-pub(super) struct Remote(mpsc::Sender<Job>);
+pub(super) struct LabHandle(mpsc::Sender<Job>);
 
 /// `GET /lab`, and the reply to each `POST`.
 #[derive(Debug, Serialize)]
@@ -58,13 +58,13 @@ struct CutRequest {
     side: Vec<String>,
 }
 
-type Answered = Result<Reply<LabState>, Refused>;
+type LabResult = Result<Reply<LabState>, Refused>;
 
-impl Remote {
+impl LabHandle {
     /// The lab's end receives the jobs.
     pub(super) fn new() -> (Self, mpsc::Receiver<Job>) {
         let (jobs, received) = mpsc::channel(JOBS_MAX);
-        (Remote(jobs), received)
+        (LabHandle(jobs), received)
     }
 
     /// The routes of the page's server.
@@ -93,25 +93,25 @@ impl Remote {
 
     /// Waits until the lab has noticed this of a process, or for [`ANSWER_TIMEOUT`].
     async fn until(&self, name: &str, holds: fn(&Child) -> bool) -> Result<(), Failure> {
-        let give_up = Instant::now() + ANSWER_TIMEOUT;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
             let name = name.to_owned();
             let holds = self.with(move |lab| lab.member(&name).map(|child| holds(child))).await??;
-            if holds || Instant::now() > give_up {
+            if holds || Instant::now() > deadline {
                 return Ok(());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Passes the cut on to these daemons, each of which ignores the other side.
-    async fn sever(&self, only: Option<String>) -> Result<(), Failure> {
-        let orders = self.with(move |lab| lab.cut_orders(only.as_deref())).await?;
-        carry_out(orders).await
+    async fn apply_cut(&self, only: Option<String>) -> Result<(), Failure> {
+        let requests = self.with(move |lab| lab.cut_requests(only.as_deref())).await?;
+        send_cuts(requests).await
     }
 }
 
-impl Daemons for Remote {
+impl Daemons for LabHandle {
     async fn find(&self, name: Option<&str>) -> Result<Client, Failure> {
         let name = name.map(str::to_owned);
         self.with(move |lab| match name {
@@ -123,11 +123,11 @@ impl Daemons for Remote {
 }
 
 /// A daemon, and the members that it has to ignore.
-pub(super) type CutOrder = (Client, Vec<NodeId>);
+pub(super) type DaemonCut = (Client, Vec<NodeId>);
 
 /// Asks all daemons at the same time.
-pub(super) async fn carry_out(orders: Vec<CutOrder>) -> Result<(), Failure> {
-    let asked = orders.into_iter().map(|(client, ids)| async move {
+pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
+    let asked = requests.into_iter().map(|(client, ids)| async move {
         match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
             // It was killed in the meantime, and gets the cut when it starts.
             Err(failure) if matches!(failure.kind, Kind::Unreachable | Kind::Gone) => Ok(()),
@@ -137,49 +137,49 @@ pub(super) async fn carry_out(orders: Vec<CutOrder>) -> Result<(), Failure> {
     try_join_all(asked).await.map(drop)
 }
 
-async fn state(State(remote): State<Remote>) -> Answered {
-    Ok(Reply(remote.with(|lab| lab.state()).await?))
+async fn state(State(handle): State<LabHandle>) -> LabResult {
+    Ok(Reply(handle.with(|lab| lab.state()).await?))
 }
 
-async fn cut(State(remote): State<Remote>, body: Bytes) -> Answered {
+async fn cut(State(handle): State<LabHandle>, body: Bytes) -> LabResult {
     let request: CutRequest = json::parse(&body)?;
-    remote.with(move |lab| lab.cut(request.side)).await??;
-    remote.sever(None).await?;
-    state(State(remote)).await
+    handle.with(move |lab| lab.cut(request.side)).await??;
+    handle.apply_cut(None).await?;
+    state(State(handle)).await
 }
 
-async fn heal(State(remote): State<Remote>) -> Answered {
-    remote.with(|lab| lab.cut.clear()).await?;
-    remote.sever(None).await?;
-    state(State(remote)).await
+async fn heal(State(handle): State<LabHandle>) -> LabResult {
+    handle.with(|lab| lab.cut.clear()).await?;
+    handle.apply_cut(None).await?;
+    state(State(handle)).await
 }
 
-async fn act(State(remote): State<Remote>, Path((action, name)): Path<(String, String)>) -> Answered {
+async fn act(State(handle): State<LabHandle>, Path((action, name)): Path<(String, String)>) -> LabResult {
     let member = name.clone();
     match action.as_str() {
         "write" => {
             // It may have been started a moment ago.
-            remote.until(&name, |child| child.listens() || !child.is_running()).await?;
-            let client = remote.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
+            handle.until(&name, |child| child.listens() || !child.is_running()).await?;
+            let client = handle.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
             client.write(&greeting(&name)).await?;
         }
-        "pause" => remote.with(move |lab| lab.member(&member).map(Child::pause)).await??,
+        "pause" => handle.with(move |lab| lab.member(&member).map(Child::pause)).await??,
         "resume" => {
-            remote.with(move |lab| lab.member(&member).map(Child::resume)).await??;
+            handle.with(move |lab| lab.member(&member).map(Child::resume)).await??;
             // Applies the cuts that changed while it was paused.
-            remote.sever(Some(name)).await?;
+            handle.apply_cut(Some(name)).await?;
         }
         "kill" => {
-            remote.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
-            remote.until(&name, |child| !child.is_running()).await?;
+            handle.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
+            handle.until(&name, |child| !child.is_running()).await?;
         }
-        "start" => remote.with(move |lab| lab.start_again(&member)).await??,
+        "start" => handle.with(move |lab| lab.start_again(&member)).await??,
         _ => {
             let what = format!("a lab cannot {}", chinwag_base::key::printable(&action));
             return Err(Failure::new(Kind::NotFound, what).into());
         }
     }
-    state(State(remote)).await
+    state(State(handle)).await
 }
 
 /// A counter, whose concurrent writes add up, and a value, of which concurrent writes both stay.
@@ -227,15 +227,15 @@ impl Lab {
     }
 
     /// The cut request for each running, unpaused daemon, or for one of them.
-    pub(super) fn cut_orders(&self, only: Option<&str>) -> Vec<CutOrder> {
+    pub(super) fn cut_requests(&self, only: Option<&str>) -> Vec<DaemonCut> {
         let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
         let listens = |child: &&Child| child.is_running() && !child.is_paused();
-        let order = |child: &Child| {
+        let request = |child: &Child| {
             let others = self.children.iter().filter(|other| is_inside(other) != is_inside(child));
             Some((child.client().ok()?, others.filter_map(Child::id).collect()))
         };
         let chosen = self.children.iter().filter(|child| only.is_none_or(|name| name == child.name()));
-        chosen.filter(listens).filter_map(order).collect()
+        chosen.filter(listens).filter_map(request).collect()
     }
 
     fn start_again(&mut self, name: &str) -> Result<(), Failure> {

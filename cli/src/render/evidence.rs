@@ -107,7 +107,7 @@ fn heard(member: &Member) -> String {
     ago.unwrap_or_else(|| ", according to other members".into())
 }
 
-pub(crate) fn evidence_words(what: &ClueKind) -> String {
+pub(crate) fn describe_evidence(what: &ClueKind) -> String {
     match what {
         ClueKind::Unanswered { rto_ms } => format!("did not answer a ping within {}", human::duration_ms(*rto_ms)),
         ClueKind::Broken => "the connection broke".into(),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_follows_from_the_latest_evidence_that_counts() {
+    fn the_cause_follows_from_the_latest_valid_evidence() {
         assert_eq!(cause(&[clue(9, ClueKind::Broken), not_reached(8, "refused"), down(7)]), Cause::NoDaemon);
         let found = |found: &str| clue(8, ClueKind::Found { by: "beta".into(), found: found.into() });
         assert_eq!(cause(&[found("silent"), found("refused")]), Cause::NoDaemon);

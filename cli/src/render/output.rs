@@ -1,7 +1,7 @@
 //! The one module that writes: data to standard output, messages to standard error.
 
-use super::text::{Side, table};
-use crate::invocation::Called;
+use super::text::{Align, table};
+use crate::invocation::Invocation;
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
 use chinwag_os::stdio::wait_for_stdout_close;
@@ -64,58 +64,58 @@ impl Tone {
 /// The output of a command.
 pub(crate) struct Output {
     data: Box<dyn Write + Send>,
-    prose: Box<dyn Write + Send>,
+    message: Box<dyn Write + Send>,
     color_data: bool,
-    color_prose: bool,
+    color_message: bool,
     is_terminal: bool,
     /// Whether `data` is the process's standard output.
     is_standard: bool,
     json: bool,
-    called: Called,
+    invocation: Invocation,
 }
 
 impl Output {
     /// Standard output and standard error.
-    pub(crate) fn standard(json: bool, color: Color, called: Called) -> Self {
+    pub(crate) fn standard(json: bool, color: Color, invocation: Invocation) -> Self {
         let colored = |is_terminal: bool, choice: anstream::ColorChoice| match color {
             Color::Always => true,
             Color::Never => false,
             Color::Auto => is_terminal && choice != anstream::ColorChoice::Never,
         };
-        let (data, prose) = (io::stdout(), io::stderr());
+        let (data, message) = (io::stdout(), io::stderr());
         Output {
             color_data: colored(data.is_terminal(), anstream::AutoStream::choice(&data)),
-            color_prose: colored(prose.is_terminal(), anstream::AutoStream::choice(&prose)),
+            color_message: colored(message.is_terminal(), anstream::AutoStream::choice(&message)),
             is_terminal: data.is_terminal(),
             is_standard: true,
             data: Box::new(data),
-            prose: Box::new(prose),
+            message: Box::new(message),
             json,
-            called,
+            invocation,
         }
     }
 
     #[cfg(test)]
-    pub(crate) fn to(
+    pub(crate) fn from_writers(
         data: impl Write + Send + 'static,
-        prose: impl Write + Send + 'static,
+        message: impl Write + Send + 'static,
         json: bool,
     ) -> Self {
         Output {
             data: Box::new(data),
-            prose: Box::new(prose),
+            message: Box::new(message),
             color_data: false,
-            color_prose: false,
+            color_message: false,
             is_terminal: true,
             is_standard: false,
             json,
-            called: Called::default(),
+            invocation: Invocation::default(),
         }
     }
 
     /// Suggested commands as they have to be typed here: `chinwag get x` becomes `chinwag -n beta get x`.
-    pub(crate) fn spell(&self, text: &str) -> String {
-        self.called.spell(text)
+    pub(crate) fn localize_hint(&self, text: &str) -> String {
+        self.invocation.localize_hint(text)
     }
 
     #[cfg(test)]
@@ -163,7 +163,7 @@ impl Output {
     /// Rows in columns below their heading. `tone` colours the row of a number.
     pub(crate) fn table(
         &mut self,
-        columns: &[(&str, Side)],
+        columns: &[(&str, Align)],
         rows: &[Vec<String>],
         tone: impl Fn(usize) -> Option<Tone>,
     ) -> io::Result<()> {
@@ -190,14 +190,14 @@ impl Output {
     }
 
     /// Prints a message to standard error, unless `--json` is set.
-    pub(crate) fn say(&mut self, text: &str) -> io::Result<()> {
-        if self.json { Ok(()) } else { self.prose(text) }
+    pub(crate) fn note(&mut self, text: &str) -> io::Result<()> {
+        if self.json { Ok(()) } else { self.message(text) }
     }
 
     /// A line on standard error, with `--json` too.
-    pub(crate) fn prose(&mut self, text: &str) -> io::Result<()> {
-        self.prose.write_all(format!("{text}\n").as_bytes())?;
-        self.prose.flush()
+    pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
+        self.message.write_all(format!("{text}\n").as_bytes())?;
+        self.message.flush()
     }
 
     /// Whether [`Self::paint`] colours.
@@ -205,9 +205,9 @@ impl Output {
         self.color_data
     }
 
-    /// Whether [`Self::paint_prose`] colours.
-    pub(crate) fn has_prose_color(&self) -> bool {
-        self.color_prose
+    /// Whether [`Self::paint_message`] colours.
+    pub(crate) fn has_message_color(&self) -> bool {
+        self.color_message
     }
 
     /// Text for [`Self::line`] in its tone.
@@ -215,20 +215,21 @@ impl Output {
         painted(self.color_data, tone, text)
     }
 
-    /// Text for [`Self::say`] in its tone.
-    pub(crate) fn paint_prose(&self, tone: Tone, text: &str) -> String {
-        painted(self.color_prose, tone, text)
+    /// Text for [`Self::note`] in its tone.
+    pub(crate) fn paint_message(&self, tone: Tone, text: &str) -> String {
+        painted(self.color_message, tone, text)
     }
 
     /// An error: what failed, why, and what to try.
     pub(crate) fn failure(&mut self, failure: &Failure) -> io::Result<()> {
         let mut failure = failure.clone();
-        failure.tries.iter_mut().for_each(|hint| *hint = self.spell(hint));
+        failure.tries.iter_mut().for_each(|hint| *hint = self.localize_hint(hint));
         if self.json {
-            return self.prose(&to_printable_json(&failure));
+            return self.message(&to_printable_json(&failure));
         }
-        let (error, hint) = (self.paint_prose(Tone::Bad, "error:"), self.paint_prose(Tone::Heading, "try:"));
-        self.prose(&failure.report_with_labels(&error, &hint))
+        let (error, hint) =
+            (self.paint_message(Tone::Bad, "error:"), self.paint_message(Tone::Heading, "try:"));
+        self.message(&failure.report_with_labels(&error, &hint))
     }
 }
 

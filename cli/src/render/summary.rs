@@ -1,6 +1,6 @@
 //! The summary of an overlay: one sentence on what matters most, and a line on the rest.
 //!
-//! `chinwag top` and the web page show the same sentences. `web/page/verdicts.json` has a view and its sentences for every
+//! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its sentences for every
 //! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
 
 use super::text::{count, list, only_here, thousands};
@@ -21,7 +21,7 @@ pub(crate) struct View {
     /// The member that observes.
     pub(crate) name: String,
     /// The reason why there is no reply.
-    pub(crate) failure: Option<NoAnswer>,
+    pub(crate) failure: Option<FetchError>,
     /// The time of the view as text, unless the view is live.
     pub(crate) at: Option<String>,
     /// The kinds of all problems in `status` and `members`.
@@ -29,19 +29,19 @@ pub(crate) struct View {
     /// Whether the observer belongs to no overlay.
     pub(crate) no_overlay: bool,
     /// `coming` of `status`.
-    pub(crate) coming: Option<Coming>,
+    pub(crate) coming: Option<Transfer>,
     /// `keys` of `status`.
     pub(crate) keys: Option<u64>,
     /// `only_here` of `status`.
     pub(crate) only_here: u64,
     /// All members, the observer included.
-    pub(crate) members: Vec<Seen>,
+    pub(crate) members: Vec<MemberView>,
 }
 
 /// The reason why there is no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum NoAnswer {
+pub(crate) enum FetchError {
     /// The daemon does not answer.
     Daemon,
     /// `chinwag web` does not answer.
@@ -52,7 +52,7 @@ pub(crate) enum NoAnswer {
 
 /// A state transfer in progress.
 #[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Coming {
+pub(crate) struct Transfer {
     /// The sender's name.
     pub(crate) from: String,
     /// Cells that have arrived.
@@ -65,7 +65,7 @@ pub(crate) struct Coming {
 /// A member at the moment of the view.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Seen {
+pub(crate) struct MemberView {
     /// The member's name.
     pub(crate) name: String,
     /// Whether it is the observer.
@@ -81,7 +81,7 @@ pub(crate) struct Seen {
     pub(crate) down_in_ms: Option<u64>,
 }
 
-impl Seen {
+impl MemberView {
     fn kind(&self) -> MarkKind {
         match Mark::from_byte(self.mark).kind() {
             // The observer runs, since it answers.
@@ -93,7 +93,7 @@ impl Seen {
 
 /// A heading that suffices alone, and a line of detail, which may be empty. Commands are between backticks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct Summary {
     /// The most important fact.
     pub(crate) heading: String,
     /// The details.
@@ -102,52 +102,52 @@ pub(crate) struct Verdict {
     pub(crate) is_agreed: bool,
 }
 
-impl Verdict {
+impl Summary {
     fn new(heading: impl Into<String>, line: impl Into<String>) -> Self {
-        Verdict { heading: heading.into(), line: line.into(), is_agreed: false }
+        Summary { heading: heading.into(), line: line.into(), is_agreed: false }
     }
 }
 
 /// Summarises a view. The first case that applies becomes the heading.
-pub(crate) fn verdict(view: &View) -> Verdict {
+pub(crate) fn summarize(view: &View) -> Summary {
     let name = &view.name;
     match (view.failure, &view.at) {
-        (Some(failure), at) => no_answer(name, failure, at.as_deref()),
+        (Some(failure), at) => fetch_error(name, failure, at.as_deref()),
         (None, Some(at)) => past(view, at),
         (None, None) => present(view),
     }
 }
 
-fn no_answer(name: &str, failure: NoAnswer, at: Option<&str>) -> Verdict {
+fn fetch_error(name: &str, failure: FetchError, at: Option<&str>) -> Summary {
     match failure {
-        NoAnswer::Daemon => {
+        FetchError::Daemon => {
             let as_of = at.map(|at| format!("This is as of {at}. ")).unwrap_or_default();
             let line = format!("{as_of}The daemon has stopped or hangs. `chinwag doctor` says more.");
-            Verdict::new(format!("{name} does not answer."), line)
+            Summary::new(format!("{name} does not answer."), line)
         }
-        NoAnswer::Web => Verdict::new("Connection lost.", "Run `chinwag web` again."),
-        NoAnswer::Token => Verdict::new(
+        FetchError::Web => Summary::new("Connection lost.", "Run `chinwag web` again."),
+        FetchError::Token => Summary::new(
             "This page needs its link.",
             "Copy the whole address that `chinwag web` printed, including the part after #.",
         ),
     }
 }
 
-fn present(view: &View) -> Verdict {
+fn present(view: &View) -> Summary {
     let View { name, problems, .. } = view;
     if view.no_overlay {
-        return Verdict::new(
+        return Summary::new(
             format!("{name} belongs to no overlay yet."),
             "Type `chinwag init NAME`, or `chinwag join INVITE`.",
         );
     }
     let mut members = if problems.iter().any(|kind| kind == OFFLINE) {
-        Verdict::new(
+        Summary::new(
             format!("{name} is offline."),
             "No other member answers. Check this machine's network first.",
         )
     } else {
-        Sight::new(view).verdict()
+        MembersByHealth::new(view).summary()
     };
     // While all agree, such writes are merely on their way.
     if let Some(only_here) = only_here(view.only_here).filter(|_| !members.is_agreed) {
@@ -155,52 +155,52 @@ fn present(view: &View) -> Verdict {
     }
     let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
-    } else if let Some(Coming { from, cells, of }) = &view.coming {
+    } else if let Some(Transfer { from, cells, of }) = &view.coming {
         let of = of.map(|of| format!(" of {}", thousands(of))).unwrap_or_default();
         (format!("{name} is catching up."), format!("{}{of} values received from {from}.", thousands(*cells)))
     } else {
         return members;
     };
     match members.is_agreed {
-        true => Verdict::new(heading, line),
-        false => Verdict::new(heading, format!("{line} {}", members.heading)),
+        true => Summary::new(heading, line),
+        false => Summary::new(heading, format!("{line} {}", members.heading)),
     }
 }
 
-fn past(view: &View, at: &str) -> Verdict {
+fn past(view: &View, at: &str) -> Summary {
     let observer = view.members.iter().find(|member| member.is_self);
     if observer.is_none_or(|observer| observer.mark == Mark::BLANK.byte()) {
-        return Verdict::new("No record of this moment.", format!("{} was not running.", view.name));
+        return Summary::new("No record of this moment.", format!("{} was not running.", view.name));
     }
-    let verdict = Sight::new(view).verdict();
-    Verdict { heading: format!("At {at} {}", verdict.heading), ..verdict }
+    let summary = MembersByHealth::new(view).summary();
+    Summary { heading: format!("At {at} {}", summary.heading), ..summary }
 }
 
 /// The members of a view, grouped by health.
-struct Sight<'a> {
+struct MembersByHealth<'a> {
     view: &'a View,
-    down: Vec<&'a Seen>,
-    suspect: Vec<&'a Seen>,
-    silent: Vec<&'a Seen>,
-    behind: Vec<&'a Seen>,
-    stopped: Vec<&'a Seen>,
+    down: Vec<&'a MemberView>,
+    suspect: Vec<&'a MemberView>,
+    silent: Vec<&'a MemberView>,
+    behind: Vec<&'a MemberView>,
+    stopped: Vec<&'a MemberView>,
     /// The number of members that are in sync.
     agreed: usize,
     /// The number of all members, online or not.
     all: usize,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> MembersByHealth<'a> {
     fn new(view: &'a View) -> Self {
         let of = |kind| view.members.iter().filter(|member| member.kind() == kind).collect::<Vec<_>>();
         let [down, suspect] = [MarkKind::Down, MarkKind::Suspect].map(of);
         let [silent, behind, stopped] = [MarkKind::Silent, MarkKind::Behind, MarkKind::Stopped].map(of);
         let agreed = of(MarkKind::InSync).len() + of(MarkKind::Indirect).len();
         let all = agreed + down.len() + stopped.len() + suspect.len() + silent.len() + behind.len();
-        Sight { view, down, suspect, silent, behind, stopped, agreed, all }
+        MembersByHealth { view, down, suspect, silent, behind, stopped, agreed, all }
     }
 
-    fn verdict(&self) -> Verdict {
+    fn summary(&self) -> Summary {
         match self {
             _ if self.all <= 1 => self.alone(),
             _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => self.missing(),
@@ -210,15 +210,15 @@ impl<'a> Sight<'a> {
         }
     }
 
-    fn alone(&self) -> Verdict {
+    fn alone(&self) -> Summary {
         let heading = format!("{} {} the only member.", self.view.name, self.tense("is", "was"));
         let line = self.tense("Type `chinwag invite` here, and what it prints on the other machine.", "");
-        Verdict { is_agreed: true, ..Verdict::new(heading, line) }
+        Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
     /// Members are down, stopped or suspected.
-    fn missing(&self) -> Verdict {
-        let Sight { down, stopped, suspect, agreed, all, .. } = self;
+    fn missing(&self) -> Summary {
+        let MembersByHealth { down, stopped, suspect, agreed, all, .. } = self;
         let mut parts = Vec::new();
         for (members, state) in [(down, "down"), (stopped, "stopped"), (suspect, "suspected")] {
             let names = match members.len() {
@@ -243,11 +243,11 @@ impl<'a> Sight<'a> {
             line.push(self.cannot_hear());
         }
         line.extend(self.details());
-        Verdict::new(format!("{heading}."), line.join(" "))
+        Summary::new(format!("{heading}."), line.join(" "))
     }
 
     /// Members are silent, and alive by the member list.
-    fn unheard(&self) -> Verdict {
+    fn unheard(&self) -> Summary {
         let silent = &self.silent;
         let mut line = Vec::new();
         // Without another member that answers, their silence proves nothing.
@@ -257,23 +257,23 @@ impl<'a> Sight<'a> {
             line.push(format!("Other members {can}, so {they} {} not down.", self.are(silent)));
         }
         line.extend(self.details());
-        Verdict::new(self.cannot_hear(), line.join(" "))
+        Summary::new(self.cannot_hear(), line.join(" "))
     }
 
     /// All members answer, and some lack writes.
-    fn differing(&self) -> Verdict {
+    fn differing(&self) -> Summary {
         let details = self.details();
         match (self.agreed, &details[..]) {
             // One member alone isn't reported as agreeing.
-            (0 | 1, [first, rest @ ..]) => Verdict::new(first, rest.join(" ")),
+            (0 | 1, [first, rest @ ..]) => Summary::new(first, rest.join(" ")),
             (agreed, _) => {
                 let heading = format!("{agreed} of {} members {}.", self.all, self.tense("agree", "agreed"));
-                Verdict::new(heading, details.join(" "))
+                Summary::new(heading, details.join(" "))
             }
         }
     }
 
-    fn agreeing(&self) -> Verdict {
+    fn agreeing(&self) -> Summary {
         let line = match self.view.keys {
             None => String::new(),
             Some(0) => "They hold no keys yet.".into(),
@@ -282,7 +282,7 @@ impl<'a> Sight<'a> {
         };
         let every = self.tense("All", "all");
         let heading = format!("{every} {} members {}.", self.all, self.tense("agree", "agreed"));
-        Verdict { is_agreed: true, ..Verdict::new(heading, line) }
+        Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
     fn cannot_hear(&self) -> String {
@@ -292,13 +292,13 @@ impl<'a> Sight<'a> {
 
     /// A sentence for each member that is behind or will be declared down, or one for many.
     fn details(&self) -> Vec<String> {
-        let (Sight { suspect, behind, .. }, is) = (self, self.tense("is", "was"));
+        let (MembersByHealth { suspect, behind, .. }, is) = (self, self.tense("is", "was"));
         if suspect.len() + behind.len() > NAMES_MAX {
             let all =
                 (!behind.is_empty()).then(|| format!("{} {} behind.", self.names(behind), self.are(behind)));
             return all.into_iter().collect();
         }
-        let detail = |member: &&Seen| {
+        let detail = |member: &&MemberView| {
             let behind = match member.behind {
                 Some(n) if n > 0 => Some(format!("{is} behind by {}", count(n, "write"))),
                 _ => (member.kind() == MarkKind::Behind).then(|| format!("{is} behind")),
@@ -312,7 +312,7 @@ impl<'a> Sight<'a> {
         behind.iter().chain(suspect).filter_map(detail).collect()
     }
 
-    fn are(&self, members: &[&Seen]) -> &'static str {
+    fn are(&self, members: &[&MemberView]) -> &'static str {
         if members.len() == 1 { self.tense("is", "was") } else { self.tense("are", "were") }
     }
 
@@ -322,7 +322,7 @@ impl<'a> Sight<'a> {
     }
 
     /// `attic, pi and vps`, or `5 of 120 members`.
-    fn names(&self, members: &[&Seen]) -> String {
+    fn names(&self, members: &[&MemberView]) -> String {
         match members.len() {
             0..=NAMES_MAX => list(&members.iter().map(|member| member.name.clone()).collect::<Vec<_>>()),
             n => format!("{n} of {} members", self.all),
@@ -343,11 +343,11 @@ mod tests {
     }
 
     #[test]
-    fn every_view_of_the_fixture_has_its_sentences() {
-        let cases: Vec<Case> = serde_json::from_str(include_str!("../web/page/verdicts.json")).unwrap();
+    fn each_view_of_the_fixture_gets_its_expected_summary() {
+        let cases: Vec<Case> = serde_json::from_str(include_str!("../web/page/summaries.json")).unwrap();
         for Case { case, view, heading, line } in cases {
-            let verdict = verdict(&view);
-            assert_eq!((verdict.heading, verdict.line), (heading, line), "{case}");
+            let summary = summarize(&view);
+            assert_eq!((summary.heading, summary.line), (heading, line), "{case}");
         }
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn lines(text: &str) -> String {
 
 /// The alignment of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum Align {
     /// Words.
     Left,
     /// Numbers.
@@ -70,7 +70,7 @@ pub(crate) enum Side {
 }
 
 /// Rows in columns, two spaces apart. The last column is not padded.
-pub(crate) fn table(columns: &[(&str, Side)], rows: &[Vec<String>]) -> Vec<String> {
+pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<String> {
     let heading: Vec<String> = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
     let all = || std::iter::once(&heading).chain(rows);
     let width =
@@ -78,8 +78,8 @@ pub(crate) fn table(columns: &[(&str, Side)], rows: &[Vec<String>]) -> Vec<Strin
     let widths: Vec<usize> = (0..columns.len()).map(width).collect();
     let padded = |row: &Vec<String>| {
         let cells = row.iter().zip(columns).zip(&widths).map(|((cell, (_, side)), width)| match side {
-            Side::Left => format!("{cell:<width$}"),
-            Side::Right => format!("{cell:>width$}"),
+            Align::Left => format!("{cell:<width$}"),
+            Align::Right => format!("{cell:>width$}"),
         });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_grouped_and_nouns_agree() {
+    fn numbers_get_separators_and_nouns_get_plurals() {
         assert_eq!(thousands(1_204), "1,204");
         assert_eq!(thousands(999), "999");
         assert_eq!(thousands(12_345_678), "12,345,678");
@@ -107,12 +107,12 @@ mod tests {
     fn tables_line_up_and_have_no_trailing_space() {
         let rows =
             vec![vec!["größe".into(), "–".into(), "x".into()], vec!["b".into(), "12".into(), String::new()]];
-        let text = table(&[("NAME", Side::Left), ("φ", Side::Right), ("ADDRESS", Side::Left)], &rows);
+        let text = table(&[("NAME", Align::Left), ("φ", Align::Right), ("ADDRESS", Align::Left)], &rows);
         assert_eq!(text, ["NAME    φ  ADDRESS", "größe   –  x", "b      12"]);
     }
 
     #[test]
-    fn several_lines_stay_lines_and_escapes_are_shown() {
+    fn multiline_text_keeps_newlines_and_escapes_control_characters() {
         assert_eq!(lines("a\tb\nc\u{1b}[2J\r"), "a\tb\nc\\u{1b}[2J\\r");
     }
 }

@@ -5,13 +5,13 @@ use chinwag_api::{Bytes, Content, What, human};
 use chinwag_base::key::printable;
 
 /// A key, or a field of it, for messages: `key[field][field]`.
-pub(crate) fn place(key: &str, field: &[String]) -> String {
+pub(crate) fn key_path(key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!("[{}]", printable(name))).collect();
     format!("{}{fields}", printable(key))
 }
 
 /// A value on one line, cut at 200 characters.
-pub(crate) fn shown(value: &Bytes) -> String {
+pub(crate) fn quoted_value(value: &Bytes) -> String {
     const CHARS_MAX: usize = 200;
     let text = value.to_string();
     match text.char_indices().nth(CHARS_MAX) {
@@ -24,9 +24,9 @@ pub(crate) fn shown(value: &Bytes) -> String {
 pub(crate) fn summary(content: &Content) -> String {
     match content {
         Content::Register { value, siblings } if siblings.len() > 1 => {
-            format!("{} ({} versions)", shown(value), siblings.len())
+            format!("{} ({} versions)", quoted_value(value), siblings.len())
         }
-        Content::Register { value, .. } => shown(value),
+        Content::Register { value, .. } => quoted_value(value),
         Content::Counter { count } => count.to_string(),
         Content::Set { elements } => text::values(elements),
         Content::Flag { .. } => "on".into(),
@@ -36,8 +36,8 @@ pub(crate) fn summary(content: &Content) -> String {
 }
 
 /// The value after a change.
-pub(crate) fn what(what: &What) -> String {
-    let value = |value: &Bytes| shown(value);
+pub(crate) fn change_value(what: &What) -> String {
+    let value = |value: &Bytes| quoted_value(value);
     match what {
         What::Set { value: v }
         | What::Merge { value: v }

@@ -8,17 +8,17 @@ fn written(key: &str) -> DhtWritten {
 }
 
 #[tokio::test]
-async fn a_put_says_how_many_owners_hold_it() {
-    let world = World::of(|_| Says::yes(&written("k")));
-    let out = |line: &str| ran(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
-    assert_eq!(world.chinwag(&["dht", "put", "k", "v", "--w", "2"]).await, out("k = \"v\""));
+async fn a_put_prints_the_number_of_owners_that_stored_it() {
+    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&written("k")));
+    let out = |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
+    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--w", "2"]).await, out("k = \"v\""));
     assert_eq!(
-        world.chinwag(&["dht", "put", "k", "v", "--element", "--expires", "2h"]).await,
+        env.chinwag(&["dht", "put", "k", "v", "--element", "--expires", "2h"]).await,
         out("k + \"v\"")
     );
-    assert_eq!(world.chinwag(&["dht", "del", "k"]).await, out("k deleted"));
-    assert_eq!(world.chinwag(&["dht", "del", "k", "--element", "v"]).await, out("k - \"v\""));
-    let bodies: Vec<String> = world.fakes[0].asked().into_iter().map(|a| a.body).collect();
+    assert_eq!(env.chinwag(&["dht", "del", "k"]).await, out("k deleted"));
+    assert_eq!(env.chinwag(&["dht", "del", "k", "--element", "v"]).await, out("k - \"v\""));
+    let bodies: Vec<String> = env.fakes[0].requests().into_iter().map(|a| a.body).collect();
     assert_eq!(
         bodies,
         [
@@ -31,42 +31,42 @@ async fn a_put_says_how_many_owners_hold_it() {
 }
 
 #[tokio::test]
-async fn a_missing_record_has_a_hint_that_only_reads() {
-    let world = World::of(|_| Says::no(&Failure::new(Kind::NoSuchKey, "no such record")));
+async fn a_missing_record_suggests_a_read_only_command() {
+    let env = TestEnv::with_daemon(|_| FakeResponse::error(&Failure::new(Kind::NoSuchKey, "no such record")));
     for verb in ["get", "del"] {
-        let told = world.chinwag(&["dht", verb, "weather"]).await;
-        assert_eq!(told, ran(1, "", "error: no such record\n  try: chinwag dht find weather --trace\n"));
+        let result = env.chinwag(&["dht", verb, "weather"]).await;
+        assert_eq!(result, output(1, "", "error: no such record\n  try: chinwag dht find weather --trace\n"));
     }
 }
 
 #[tokio::test]
-async fn a_find_tells_in_a_line_and_draws_when_asked() {
-    let world = World::of(|request| {
+async fn find_prints_a_summary_and_with_trace_a_timeline() {
+    let env = TestEnv::with_daemon(|request| {
         let holders = u64::from(!request.path.contains("nothing"));
         let verdict = if holders > 0 { DhtVerdict::Holds } else { DhtVerdict::Absent };
         let asked = vec![asked("alpha", 0, verdict), asked("be\u{1b}[2Jta", 1, DhtVerdict::Late)];
         let unasked = request.path.contains("yet").then(|| "cleo".to_owned()).into_iter().collect();
         let record = "/chinwag/cell/k".into();
-        Says::yes(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })
+        FakeResponse::ok(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })
     });
     let line = "k is on 1 of 2 owners: alpha · after 1.2 ms\n";
-    assert_eq!(world.chinwag(&["dht", "find", "k"]).await, ran(0, line, ""));
-    let drawn = world.chinwag(&["dht", "find", "k", "--trace"]).await;
+    assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
+    let drawn = env.chinwag(&["dht", "find", "k", "--trace"]).await;
     assert_eq!(drawn.out.lines().count(), 4);
     assert!(drawn.out.contains("be\\u{1b}[2Jta") && drawn.out.contains('●'), "{}", drawn.out);
-    let nobody = world.chinwag(&["dht", "find", "nothing"]).await;
-    assert_eq!(nobody, ran(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
+    let nobody = env.chinwag(&["dht", "find", "nothing"]).await;
+    assert_eq!(nobody, output(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
     let line = "none of 2 asked members holds nothing-yet · after 1.2 ms\n";
-    let unsure = ran(7, line, "nothing-yet: not found here; cleo could not be asked\n");
-    assert_eq!(world.chinwag(&["dht", "find", "nothing-yet"]).await, unsure);
+    let unsure = output(7, line, "nothing-yet: not found here; cleo could not be asked\n");
+    assert_eq!(env.chinwag(&["dht", "find", "nothing-yet"]).await, unsure);
     let hash = "ab".repeat(32);
-    world.chinwag(&["dht", "find", &hash]).await;
-    assert_eq!(world.fakes[0].asked().pop().unwrap().path, format!("/v1/dht/find/blob/{hash}"));
+    env.chinwag(&["dht", "find", &hash]).await;
+    assert_eq!(env.fakes[0].requests().pop().unwrap().path, format!("/v1/dht/find/blob/{hash}"));
 }
 
 #[tokio::test]
-async fn a_list_is_a_table_of_all_pages() {
-    let world = World::of(|request| {
+async fn ls_prints_all_pages_as_one_table() {
+    let env = TestEnv::with_daemon(|request| {
         let second = request.path.contains("after=");
         let row = |key: Option<&str>, rank| DhtRow {
             key: key.map(Into::into),
@@ -78,7 +78,7 @@ async fn a_list_is_a_table_of_all_pages() {
             publisher: "ada".into(),
         };
         let records = if second { vec![row(Some("a"), Some(1))] } else { vec![row(None, None)] };
-        Says::yes(&DhtRecords { records, next: (!second).then(|| "c".into()), unasked: Vec::new() })
+        FakeResponse::ok(&DhtRecords { records, next: (!second).then(|| "c".into()), unasked: Vec::new() })
     });
     let hash = "ab".repeat(32);
     let out = format!(
@@ -86,34 +86,34 @@ async fn a_list_is_a_table_of_all_pages() {
          blob      2.0 KiB  stray  for ever  ada     {hash}\n\
          register  2.0 KiB      1  for ever  ada     a\n"
     );
-    assert_eq!(world.chinwag(&["dht", "ls"]).await, ran(0, &out, ""));
-    let first = world.chinwag(&["dht", "ls", "--limit", "1"]).await;
+    assert_eq!(env.chinwag(&["dht", "ls"]).await, output(0, &out, ""));
+    let first = env.chinwag(&["dht", "ls", "--limit", "1"]).await;
     assert!(first.err.starts_with("There are more than 1 records;"), "{}", first.err);
 }
 
 #[tokio::test]
-async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
+async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     let blobs = Arc::new(Mutex::new(BTreeMap::<String, Vec<u8>>::new()));
     let kept = blobs.clone();
-    let world = World::of(move |asked| {
+    let env = TestEnv::with_daemon(move |request| {
         let mut blobs = kept.lock().unwrap();
-        if asked.method == "POST" {
-            assert!(asked.path.contains("expires_ms=2592000000"), "{}", asked.path);
-            let hash = BlobHash::of(&asked.bytes);
-            blobs.insert(hash.to_string(), asked.bytes.clone());
+        if request.method == "POST" {
+            assert!(request.path.contains("expires_ms=2592000000"), "{}", request.path);
+            let hash = BlobHash::of(&request.bytes);
+            blobs.insert(hash.to_string(), request.bytes.clone());
             let expires_unix_ms = Some(1_700_000_001_234);
-            return Says::yes(&DhtBlob { hash, holders: 1, owners: 1, took_ms: 0.1, expires_unix_ms });
+            return FakeResponse::ok(&DhtBlob { hash, holders: 1, owners: 1, took_ms: 0.1, expires_unix_ms });
         }
-        match blobs.get(asked.path.rsplit('/').next().unwrap()) {
-            Some(bytes) => Says::Bytes(bytes.clone()),
-            None => Says::no(&Failure::new(Kind::BadRequest, "no such blob, and no patience")),
+        match blobs.get(request.path.rsplit('/').next().unwrap()) {
+            Some(bytes) => FakeResponse::Bytes(bytes.clone()),
+            None => FakeResponse::error(&Failure::new(Kind::BadRequest, "no such blob, and no patience")),
         }
     });
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let bytes: Vec<u8> = (0..600_000u32).map(|n| (n % 251) as u8).collect();
     std::fs::write(path("in"), &bytes).unwrap();
-    let added = world.chinwag(&["dht", "add", &path("in")]).await;
+    let added = env.chinwag(&["dht", "add", &path("in")]).await;
     assert_eq!(added.exit, "0", "{}", added.err);
     let hash = added.out.trim_end().to_owned();
     assert!(
@@ -123,12 +123,12 @@ async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
     );
     let fetch = format!("To fetch it on another member: chinwag dht cat {hash} -O in\n");
     assert!(added.err.ends_with(&fetch), "{}", added.err);
-    let json = world.chinwag(&["dht", "add", &path("in"), "--json"]).await;
+    let json = env.chinwag(&["dht", "add", &path("in"), "--json"]).await;
     assert!(
         json.out.starts_with(&format!(r#"{{"schema":"chinwag.dht_add/1","hash":"{hash}","bytes":600000,"#))
     );
 
-    let got = world.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
+    let got = env.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
     assert_eq!((got.exit.as_str(), got.out.as_str()), ("0", ""), "{}", got.err);
     assert!(std::fs::read(path("out")).unwrap() == bytes);
 
@@ -136,7 +136,7 @@ async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
     let gone = BlobHash::of(&bytes[2 * 262_144..]).to_string();
     blobs.lock().unwrap().remove(&gone);
     std::fs::write(path("out"), "as it was").unwrap();
-    let got = world.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
+    let got = env.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
     assert_eq!(got.exit, "2", "{}", got.err);
     assert!(got.err.contains("524288 of 600000 bytes had come"), "{}", got.err);
     assert_eq!(std::fs::read(path("out")).unwrap(), b"as it was");
@@ -144,23 +144,23 @@ async fn a_file_goes_in_and_comes_out_whole_or_not_at_all() {
     assert_eq!(names.len(), 2, "{names:?}");
 
     // One blob, as it is.
-    let one = world.chinwag(&["dht", "cat", &hash, "--blob", "-O", &path("manifest")]).await;
+    let one = env.chinwag(&["dht", "cat", &hash, "--blob", "-O", &path("manifest")]).await;
     assert_eq!(one.exit, "0", "{}", one.err);
     assert!(std::fs::read(path("manifest")).unwrap().starts_with(b"chinwag file 1\n"));
-    assert_eq!(world.chinwag(&["dht", "cat", &hash, "--json"]).await.exit, "2");
-    assert_eq!(world.chinwag(&["dht", "add", dir.path().to_str().unwrap()]).await.exit, "2");
+    assert_eq!(env.chinwag(&["dht", "cat", &hash, "--json"]).await.exit, "2");
+    assert_eq!(env.chinwag(&["dht", "add", dir.path().to_str().unwrap()]).await.exit, "2");
 }
 
 #[tokio::test]
-async fn a_file_does_not_control_the_terminal() {
+async fn cat_escapes_control_characters_on_a_terminal() {
     let cat = async |bytes: &'static [u8], flags: &[&str]| {
-        let world = World::of(move |_| Says::Bytes(bytes.to_vec()));
-        world.chinwag(&[&["dht", "cat", &BlobHash::of(bytes).to_string()], flags].concat()).await
+        let env = TestEnv::with_daemon(move |_| FakeResponse::Bytes(bytes.to_vec()));
+        env.chinwag(&[&["dht", "cat", &BlobHash::of(bytes).to_string()], flags].concat()).await
     };
-    assert_eq!(cat(b"\x1b]0;title\x07\n", &[]).await, ran(0, "\\u{1b}]0;title\\u{7}\n", ""));
-    assert_eq!(cat(b"\x1b[2J", &["--raw"]).await, ran(0, "\x1b[2J", ""));
+    assert_eq!(cat(b"\x1b]0;title\x07\n", &[]).await, output(0, "\\u{1b}]0;title\\u{7}\n", ""));
+    assert_eq!(cat(b"\x1b[2J", &["--raw"]).await, output(0, "\x1b[2J", ""));
     for bytes in [&b"\x9b2J"[..], b"\xc3"] {
-        let told = cat(bytes, &[]).await;
-        assert!(told.exit == "2" && told.out.is_empty() && told.err.contains("not text"), "{told:?}");
+        let result = cat(bytes, &[]).await;
+        assert!(result.exit == "2" && result.out.is_empty() && result.err.contains("not text"), "{result:?}");
     }
 }

@@ -2,43 +2,52 @@
 
 use crate::args::Cli;
 use crate::commands;
-use crate::invocation::Called;
+use crate::invocation::Invocation;
 use clap::CommandFactory as _;
 use std::collections::BTreeSet;
 
-fn called(line: &str) -> Called {
+fn invocation(line: &str) -> Invocation {
     let matches = Cli::grouped().try_get_matches_from(line.split_whitespace()).unwrap();
-    Called::new(&matches).installed_at("chinwag", "/opt/chinwag")
+    Invocation::new(&matches).installed_at("chinwag", "/opt/chinwag")
 }
 
 #[test]
 fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     for line in ["chinwag -n beta get x", "chinwag get x -n beta", "chinwag get --name=beta x"] {
-        assert_eq!(called(line).spell("chinwag get y"), "chinwag -n beta get y", "{line}");
+        assert_eq!(invocation(line).localize_hint("chinwag get y"), "chinwag -n beta get y", "{line}");
     }
-    let beta = called("chinwag -n beta status");
+    let beta = invocation("chinwag -n beta status");
     assert_eq!(
-        beta.spell("chinwag export > FILE && chinwag up"),
+        beta.localize_hint("chinwag export > FILE && chinwag up"),
         "chinwag -n beta export > FILE && chinwag -n beta up"
     );
-    assert_eq!(beta.spell("see who is up: chinwag members"), "see who is up: chinwag -n beta members");
-    assert_eq!(beta.spell("chinwag lab 3"), "chinwag lab 3");
-    assert_eq!(beta.spell("chinwag -n alpha …"), "chinwag -n alpha …");
-    assert_eq!(beta.spell("chinwag doctor on another member"), "chinwag doctor on another member");
-    assert_eq!(beta.spell("copy what `chinwag invite` printed"), "copy what `chinwag invite` printed");
-    assert_eq!(beta.spell("sudo chinwag …"), "sudo /opt/chinwag …");
+    assert_eq!(
+        beta.localize_hint("see who is up: chinwag members"),
+        "see who is up: chinwag -n beta members"
+    );
+    assert_eq!(beta.localize_hint("chinwag lab 3"), "chinwag lab 3");
+    assert_eq!(beta.localize_hint("chinwag -n alpha …"), "chinwag -n alpha …");
+    assert_eq!(beta.localize_hint("chinwag doctor on another member"), "chinwag doctor on another member");
+    assert_eq!(
+        beta.localize_hint("copy what `chinwag invite` printed"),
+        "copy what `chinwag invite` printed"
+    );
+    assert_eq!(beta.localize_hint("sudo chinwag …"), "sudo /opt/chinwag …");
 
-    let home = called("chinwag -o home get x");
-    assert_eq!(home.spell("chinwag members"), "chinwag -o home members");
-    let data = called("chinwag init home --data a/b");
-    assert_eq!(data.spell("chinwag up -d && chinwag invite"), "chinwag up --data a/b -d && chinwag invite");
-    assert_eq!(data.spell("chinwag up --data DIR -d"), "chinwag up --data DIR -d");
-    assert!(home.chooses() && !data.chooses(), "`home` is the overlay to found");
-    assert_eq!(called("chinwag get x").spell("chinwag get y"), "chinwag get y");
+    let home = invocation("chinwag -o home get x");
+    assert_eq!(home.localize_hint("chinwag members"), "chinwag -o home members");
+    let data = invocation("chinwag init home --data a/b");
+    assert_eq!(
+        data.localize_hint("chinwag up -d && chinwag invite"),
+        "chinwag up --data a/b -d && chinwag invite"
+    );
+    assert_eq!(data.localize_hint("chinwag up --data DIR -d"), "chinwag up --data DIR -d");
+    assert!(home.selects_daemon() && !data.selects_daemon(), "`home` is the overlay to found");
+    assert_eq!(invocation("chinwag get x").localize_hint("chinwag get y"), "chinwag get y");
 }
 
 #[test]
-fn every_command_has_a_page_that_says_what_its_help_says() {
+fn every_command_has_a_manual_page_with_its_help_text() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("man");
     commands::man::write(Cli::command(), &out).unwrap();

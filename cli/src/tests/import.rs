@@ -16,15 +16,16 @@ fn sibling(value: &str) -> Sibling {
 }
 
 #[tokio::test]
-async fn an_export_is_a_line_a_key_page_by_page() {
-    let world = World::of(|asked| match asked.path.as_str() {
-        "/v1/cells?prefix=a" => {
-            Says::yes(&Cells { cells: vec![cell("a/1", value("\u{9b}x\u{202e}"))], next: Some("a/1".into()) })
-        }
+async fn export_prints_one_line_per_key_across_pages() {
+    let env = TestEnv::with_daemon(|request| match request.path.as_str() {
+        "/v1/cells?prefix=a" => FakeResponse::ok(&Cells {
+            cells: vec![cell("a/1", value("\u{9b}x\u{202e}"))],
+            next: Some("a/1".into()),
+        }),
         "/v1/cells?prefix=a&after=a%2F1" => {
             let siblings = vec![sibling("x"), sibling("y")];
             let two = Content::Register { value: "x".into(), siblings };
-            Says::yes(&Cells { cells: vec![cell("a/2", two)], next: None })
+            FakeResponse::ok(&Cells { cells: vec![cell("a/2", two)], next: None })
         }
         path => panic!("{path}"),
     });
@@ -34,55 +35,58 @@ async fn an_export_is_a_line_a_key_page_by_page() {
     let out = format!(
         "{head}\"a/1\",\"kind\":\"register\",\"value\":\"\\u009bx\\u202e\",{version},\"checksum\":\"02069f28\"}}\n{head}\"a/2\",\"kind\":\"register\",\"value\":\"x\",\"siblings\":{siblings},{version},\"lines\":2,\"checksum\":\"41b15b0e\"}}\n"
     );
-    assert_eq!(world.chinwag(&["export", "a"]).await, ran(0, &out, "2 keys exported\n"));
-    assert_eq!(world.chinwag(&["export", "a", "--json"]).await, ran(0, &out, ""));
+    assert_eq!(env.chinwag(&["export", "a"]).await, output(0, &out, "2 keys exported\n"));
+    assert_eq!(env.chinwag(&["export", "a", "--json"]).await, output(0, &out, ""));
 
     // An empty page ends the export, even if it has a `next`.
-    let world = World::of(|_| Says::yes(&Cells { cells: vec![], next: Some("z".into()) }));
-    assert_eq!(world.chinwag(&["export"]).await, ran(0, "", "0 keys exported\n"));
+    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Cells { cells: vec![], next: Some("z".into()) }));
+    assert_eq!(env.chinwag(&["export"]).await, output(0, "", "0 keys exported\n"));
 }
 
 /// A key and its content.
-type Held = (&'static str, fn() -> Content);
+type StoredKey = (&'static str, fn() -> Content);
 
 /// A fake daemon with these keys. It accepts a write whose conditions hold.
-fn holds(held: &'static [Held]) -> World {
-    World::of(move |asked| {
-        let found = |key: &str| held.iter().find(|(held, _)| *held == key).map(|(_, content)| content());
-        if let Some(key) = asked.path.strip_prefix("/v1/cells/") {
+fn daemon_with(stored: &'static [StoredKey]) -> TestEnv {
+    TestEnv::with_daemon(move |request| {
+        let found =
+            |key: &str| stored.iter().find(|(stored, _)| *stored == key).map(|(_, content)| content());
+        if let Some(key) = request.path.strip_prefix("/v1/cells/") {
             return match found(key) {
-                Some(content) => Says::yes(&cell(key, content)),
-                None => Says::no(&Failure::new(Kind::NoSuchKey, format!("no such key: {key}"))),
+                Some(content) => FakeResponse::ok(&cell(key, content)),
+                None => FakeResponse::error(&Failure::new(Kind::NoSuchKey, format!("no such key: {key}"))),
             };
         }
-        let request = WriteRequest::from_json(asked.body.as_bytes()).unwrap();
+        let request = WriteRequest::from_json(request.body.as_bytes()).unwrap();
         // A condition on a field says nothing of its key.
         let fails = |op: &Operation| {
             op.condition == Some(Condition::Absent) && op.field.is_empty() && found(op.op.key()).is_some()
         };
         match request.ops.iter().position(fails) {
-            Some(op) => Says::no(&Failure::new(Kind::ConditionFailed, "no").because("it is there").at(op)),
-            None => Says::yes(&written(true, Outcome::Del { key: String::new() })),
+            Some(op) => {
+                FakeResponse::error(&Failure::new(Kind::ConditionFailed, "no").because("it is there").at(op))
+            }
+            None => FakeResponse::ok(&written(true, Outcome::Del { key: String::new() })),
         }
     })
 }
 
-fn file(world: &World, lines: &[Cell]) -> String {
-    let path = world.dir.path().join("lines");
+fn file(env: &TestEnv, lines: &[Cell]) -> String {
+    let path = env.dir.path().join("lines");
     std::fs::write(&path, lines.iter().map(|line| to_json(line) + "\n").collect::<String>()).unwrap();
     path.display().to_string()
 }
 
-fn writes(world: &World) -> Vec<String> {
-    let asked = world.fakes[0].asked();
-    asked.into_iter().filter(|asked| asked.method == "POST").map(|asked| asked.body).collect()
+fn writes(env: &TestEnv) -> Vec<String> {
+    let asked = env.fakes[0].requests();
+    asked.into_iter().filter(|request| request.method == "POST").map(|request| request.body).collect()
 }
 
-/// Imports lines into a daemon that holds `held`. Returns the output and the write requests.
-async fn import(held: &'static [Held], lines: &[Cell], existing: &str) -> (Ran, Vec<String>) {
-    let world = holds(held);
-    let told = world.chinwag(&["import", &file(&world, lines), "--existing", existing]).await;
-    (told, writes(&world))
+/// Imports lines into a daemon that holds `stored`. Returns the output and the write requests.
+async fn import(stored: &'static [StoredKey], lines: &[Cell], existing: &str) -> (CmdOutput, Vec<String>) {
+    let env = daemon_with(stored);
+    let result = env.chinwag(&["import", &file(&env, lines), "--existing", existing]).await;
+    (result, writes(&env))
 }
 
 fn lines() -> Vec<Cell> {
@@ -98,33 +102,33 @@ fn lines() -> Vec<Cell> {
 const FRESH: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if":"absent"},{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807,"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807},{"op":"incr","key":"d","by":1}]}"#;
 
 #[tokio::test]
-async fn what_does_not_exist_is_written_at_once() {
+async fn new_keys_are_imported_in_one_batch() {
     for existing in ["fail", "skip", "overwrite"] {
-        let world = holds(&[]);
-        let told = world.chinwag(&["import", &file(&world, &lines()), "--existing", existing]).await;
-        assert_eq!(told, ran(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
-        assert_eq!(writes(&world), [FRESH], "{existing}");
-        assert_eq!(world.fakes[0].asked().len(), 1, "nobody is asked what is there");
+        let env = daemon_with(&[]);
+        let result = env.chinwag(&["import", &file(&env, &lines()), "--existing", existing]).await;
+        assert_eq!(result, output(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
+        assert_eq!(writes(&env), [FRESH], "{existing}");
+        assert_eq!(env.fakes[0].requests().len(), 1, "nobody is asked what is there");
     }
 }
 
 #[tokio::test]
-async fn what_exists_fails_or_is_skipped_or_overwritten() {
-    let held: &[Held] = &[
+async fn an_existing_key_fails_or_is_skipped_or_overwritten() {
+    let stored: &[StoredKey] = &[
         ("b", || value("in the way")),
         ("c", || Content::Conflict { contents: vec![value("1"), Content::Counter { count: Count(1) }] }),
     ];
-    let (told, asked) = import(held, &lines(), "fail").await;
+    let (result, asked) = import(stored, &lines(), "fail").await;
     let error = "error: line 2: b exists already\n  it is there\n  nothing of lines 1 to 4 is written\n  try: chinwag import --existing skip    or: chinwag import --existing overwrite\n";
-    assert_eq!((told, asked.len()), (ran(6, "", error), 1));
+    assert_eq!((result, asked.len()), (output(6, "", error), 1));
 
-    let (told, asked) = import(held, &lines(), "skip").await;
-    assert_eq!(told, ran(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
+    let (result, asked) = import(stored, &lines(), "skip").await;
+    assert_eq!(result, output(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
     let rest = FRESH.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},"#, "");
     assert_eq!(asked, [FRESH, &rest]);
 
-    let (told, asked) = import(held, &lines(), "overwrite").await;
-    assert_eq!(told, ran(0, "4 keys imported (2 overwritten) · on 2 of 3 members after 94 ms\n", ""));
+    let (result, asked) = import(stored, &lines(), "overwrite").await;
+    assert_eq!(result, output(0, "4 keys imported (2 overwritten) · on 2 of 3 members after 94 ms\n", ""));
     let version = r#""if":{"version":"9c1fa07e000000000000000000000000"}"#;
     let b =
         format!(r#"{{"op":"del","key":"b","kind":"register",{version}}},{{"op":"incr","key":"b","by":2}}"#);
@@ -138,28 +142,28 @@ async fn what_exists_fails_or_is_skipped_or_overwritten() {
 }
 
 #[tokio::test]
-async fn a_set_that_is_skipped_is_skipped_to_its_end() {
-    let world = holds(&[("s", || Content::Set { elements: vec!["x".into()] })]);
+async fn a_skipped_set_is_skipped_in_all_its_batches() {
+    let env = daemon_with(&[("s", || Content::Set { elements: vec!["x".into()] })]);
     let elements = (0..600).map(|n| Bytes::from(format!("{n}").as_str())).collect();
     let lines = [cell("a", value("1")), cell("s", Content::Set { elements }), cell("t", value("2"))];
-    let told = world.chinwag(&["import", &file(&world, &lines), "--existing", "skip", "--json"]).await;
+    let result = env.chinwag(&["import", &file(&env, &lines), "--existing", "skip", "--json"]).await;
     let done =
         r#"{"schema":"chinwag.import/1","imported":2,"overwritten":0,"kept":1,"expired":0,"skipped":{}}"#;
-    assert_eq!(told, ran(0, &format!("{done}\n"), ""));
-    let last = writes(&world).pop().unwrap();
+    assert_eq!(result, output(0, &format!("{done}\n"), ""));
+    let last = writes(&env).pop().unwrap();
     assert_eq!(last, r#"{"ops":[{"op":"set","key":"t","value":"2","if":"absent"}]}"#);
 }
 
 #[tokio::test]
-async fn an_import_that_waits_in_vain_says_what_stands() {
-    let world = World::of(|asked| {
-        let met = asked.body.contains("\"k0\"");
-        Says::yes(&written(met, Outcome::Del { key: String::new() }))
+async fn an_import_with_an_unmet_wait_reports_the_written_keys() {
+    let env = TestEnv::with_daemon(|request| {
+        let met = request.body.contains("\"k0\"");
+        FakeResponse::ok(&written(met, Outcome::Del { key: String::new() }))
     });
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
-    let told = world.chinwag(&["import", &file(&world, &lines), "--wait", "all"]).await;
-    assert!(told.exit == "1" && told.err.contains("saved here, but on 2 of 3 members"), "{told:?}");
-    assert!(told.err.contains("300 keys before this line are written"), "{told:?}");
+    let result = env.chinwag(&["import", &file(&env, &lines), "--wait", "all"]).await;
+    assert!(result.exit == "1" && result.err.contains("saved here, but on 2 of 3 members"), "{result:?}");
+    assert!(result.err.contains("300 keys before this line are written"), "{result:?}");
 }
 
 fn user() -> Content {
@@ -169,59 +173,65 @@ fn user() -> Content {
 }
 
 #[tokio::test]
-async fn a_map_is_written_field_by_field_unless_one_is_there() {
+async fn a_map_is_imported_field_by_field_unless_it_exists() {
     let rome = r#"{"op":"set","key":"user","value":"rome","field":["address","city"],"if":"absent"}"#;
     let lines = [cell("user", user())];
     let fields = format!(r#"{rome},{{"op":"enable","key":"user","field":["on"]}}"#);
     for existing in ["fail", "skip", "overwrite"] {
-        let (told, asked) = import(&[], &lines, existing).await;
-        assert_eq!(told, ran(0, "1 key imported · on 2 of 3 members after 94 ms\n", ""));
+        let (result, asked) = import(&[], &lines, existing).await;
+        assert_eq!(result, output(0, "1 key imported · on 2 of 3 members after 94 ms\n", ""));
         assert_eq!(asked, [format!(r#"{{"ops":[{fields}]}}"#)]);
     }
-    let held: &[Held] = &[("user", user)];
-    let (told, asked) = import(held, &lines, "fail").await;
-    assert!(told.exit == "6" && told.err.starts_with("error: line 1: user exists already\n"), "{told:?}");
+    let stored: &[StoredKey] = &[("user", user)];
+    let (result, asked) = import(stored, &lines, "fail").await;
+    assert!(
+        result.exit == "6" && result.err.starts_with("error: line 1: user exists already\n"),
+        "{result:?}"
+    );
     assert!(asked.is_empty());
-    let (told, asked) = import(held, &lines, "skip").await;
-    assert_eq!((told.out.as_str(), asked.len()), ("0 keys imported · 1 kept\n", 0));
-    let (told, asked) = import(held, &lines, "overwrite").await;
-    assert!(told.out.starts_with("1 key imported (1 overwritten)"), "{told:?}");
+    let (result, asked) = import(stored, &lines, "skip").await;
+    assert_eq!((result.out.as_str(), asked.len()), ("0 keys imported · 1 kept\n", 0));
+    let (result, asked) = import(stored, &lines, "overwrite").await;
+    assert!(result.out.starts_with("1 key imported (1 overwritten)"), "{result:?}");
     let version = r#"{"version":"9c1fa07e000000000000000000000000"}"#;
     assert_eq!(asked[0], format!(r#"{{"ops":[{{"op":"del","key":"user","kind":"map","if":{version}}}]}}"#));
     assert_eq!(asked[1..], [format!(r#"{{"ops":[{fields}]}}"#)]);
 }
 
 #[tokio::test]
-async fn what_has_gone_by_itself_meanwhile_is_not_written() {
-    let world = holds(&[]);
+async fn expired_values_are_not_imported() {
+    let env = daemon_with(&[]);
     let lent = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..cell(key, value("v")) };
     let here = Cell { ephemeral: true, ..cell("here", Content::Flag { on: true }) };
     let year_10000 = 253_402_300_800_000;
     let lines = [lent("gone", Some(1_000)), here, lent("stays", None), lent("lent", Some(year_10000))];
-    let told = world.chinwag(&["import", &file(&world, &lines)]).await;
+    let result = env.chinwag(&["import", &file(&env, &lines)]).await;
     let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
-    assert_eq!(told, ran(1, summary, "skipped values that were bound to a running daemon: here\n"));
-    let request = WriteRequest::from_json(writes(&world)[0].as_bytes()).unwrap();
+    assert_eq!(result, output(1, summary, "skipped values that were bound to a running daemon: here\n"));
+    let request = WriteRequest::from_json(writes(&env)[0].as_bytes()).unwrap();
     let terms: Vec<(&str, bool)> = request.ops.iter().map(|op| (op.op.key(), op.ttl_ms.is_some())).collect();
     assert_eq!(terms, [("stays", false), ("lent", true)]);
 }
 
 #[tokio::test]
-async fn an_export_that_is_cut_or_empty_is_refused_before_anything_is_written() {
-    let world = holds(&[]);
+async fn a_truncated_or_empty_export_is_refused_before_any_write() {
+    let env = daemon_with(&[]);
     let cells: Vec<Cell> = (0..600).map(|n| cell(&format!("k{n}"), value("v"))).collect();
-    let path = file(&world, &[]);
-    assert_eq!(world.chinwag(&["import", &path]).await, ran(1, "", "error: the input has no keys\n"));
+    let path = file(&env, &[]);
+    assert_eq!(env.chinwag(&["import", &path]).await, output(1, "", "error: the input has no keys\n"));
 
     std::fs::write(&path, export::encode(&cells).split_inclusive('\n').take(599).collect::<String>())
         .unwrap();
-    let told = world.chinwag(&["import", &path]).await;
-    assert!(told.exit == "1" && told.err.starts_with("error: the file is incomplete\n"), "{told:?}");
-    assert_eq!(writes(&world), [""; 0]);
-    let told = world.chinwag(&["import", &path, "--partial"]).await;
-    assert!(told.exit == "0" && told.out.starts_with("599 keys imported"), "{told:?}");
+    let result = env.chinwag(&["import", &path]).await;
+    assert!(result.exit == "1" && result.err.starts_with("error: the file is incomplete\n"), "{result:?}");
+    assert_eq!(writes(&env), [""; 0]);
+    let result = env.chinwag(&["import", &path, "--partial"]).await;
+    assert!(result.exit == "0" && result.out.starts_with("599 keys imported"), "{result:?}");
 
     std::fs::write(&path, export::encode(&cells).replace("k7\"", "k8\"")).unwrap();
-    let told = world.chinwag(&["import", &path, "--partial"]).await;
-    assert!(told.exit == "1" && told.err.starts_with("error: line 8: the file is damaged\n"), "{told:?}");
+    let result = env.chinwag(&["import", &path, "--partial"]).await;
+    assert!(
+        result.exit == "1" && result.err.starts_with("error: line 8: the file is damaged\n"),
+        "{result:?}"
+    );
 }

@@ -11,7 +11,7 @@ fn member(name: &str, state: MemberState) -> Member {
 }
 
 #[tokio::test]
-async fn members_are_sorted_and_cannot_steer_the_terminal() {
+async fn members_are_sorted_and_their_names_escaped() {
     let suspect = Member {
         phi: Some(5.1),
         incarnation: 3,
@@ -32,7 +32,7 @@ async fn members_are_sorted_and_cannot_steer_the_terminal() {
         problems: vec![],
         probe_loss: None,
     };
-    let world = World::of(move |_| Says::yes(&members));
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
     let out = "\
 NAME           STATE      φ  INC     RTT  HEARD  BEHIND  DIGEST    ADDRESS
 beta *         alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
@@ -40,8 +40,8 @@ gamma          suspect  5.1    3  0.5 ms  2.9 s      12  9c1fa07e  127.0.0.1:717
 zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
 ";
     let err = "gamma is suspected by beta and al\\u{1b}[2Jpha; down in 1.8 s unless it answers.\n";
-    assert_eq!(world.chinwag(&["members"]).await, ran(0, out, err));
-    let json = world.chinwag(&["members", "--json"]).await;
+    assert_eq!(env.chinwag(&["members"]).await, output(0, out, err));
+    let json = env.chinwag(&["members", "--json"]).await;
     assert!(
         json.out.starts_with(r#"{"schema":"chinwag.members/1","members":[{"name":"beta""#),
         "{}",
@@ -51,7 +51,7 @@ zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1fa07e  127.
 }
 
 #[tokio::test]
-async fn members_show_the_address_in_use_and_trouble_elsewhere() {
+async fn members_show_the_connected_address_and_remote_problems() {
     let in_use = Some("/ip4/192.168.1.5/tcp/7171".parse().unwrap());
     let offline = "this machine seems to be offline: no member has answered for 12.0 s";
     let members = Members {
@@ -63,17 +63,17 @@ async fn members_show_the_address_in_use_and_trouble_elsewhere() {
         problems: vec![Problem { kind: "offline".into(), message: offline.into() }],
         probe_loss: None,
     };
-    let world = World::of(move |_| Says::yes(&members));
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
     let out = "\
 NAME    STATE  HEALTH     φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
 beta *  alive             –    1    –      –       –  9c1fa07e  127.0.0.1:7171
 cy      alive  disk full  –    1    –      –       –  9c1fa07e  192.168.1.5:7171
 ";
-    assert_eq!(world.chinwag(&["members"]).await, ran(0, out, &format!("! {offline}\n")));
+    assert_eq!(env.chinwag(&["members"]).await, output(0, out, &format!("! {offline}\n")));
 }
 
 #[tokio::test]
-async fn members_are_chosen_by_state_and_tag() {
+async fn members_are_filtered_by_state_and_tag() {
     let tags = |tags: &[(&str, &str)]| tags.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
     let members = Members {
         former: vec![],
@@ -90,51 +90,51 @@ async fn members_are_chosen_by_state_and_tag() {
         problems: vec![],
         probe_loss: Some(0.02),
     };
-    let world = World::of(move |_| Says::yes(&members));
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
     let out = "\
 NAME   STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS         TAGS
 gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role=db x=\\u{1b}[2J
 ";
-    assert_eq!(world.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, ran(0, out, ""));
-    let both = world.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;
+    assert_eq!(env.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, output(0, out, ""));
+    let both = env.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;
     assert!(both.out.contains("beta") && !both.out.contains("gamma"), "{}", both.out);
-    let none = world.chinwag(&["members", "--state", "suspect"]).await;
-    assert_eq!(none, ran(1, "", "no member matches\n"));
-    let none = world.chinwag(&["members", "--state", "suspect", "--json"]).await;
+    let none = env.chinwag(&["members", "--state", "suspect"]).await;
+    assert_eq!(none, output(1, "", "no member matches\n"));
+    let none = env.chinwag(&["members", "--state", "suspect", "--json"]).await;
     assert_eq!(
         (none.exit.as_str(), none.out.as_str()),
         ("1", "{\"schema\":\"chinwag.members/1\",\"members\":[],\"probe_loss\":0.02}\n")
     );
-    let more = world.chinwag(&["members", "--verbose", "--state", "down"]).await;
+    let more = env.chinwag(&["members", "--verbose", "--state", "down"]).await;
     assert!(more.out.lines().nth(1).unwrap().contains("21 ms  300 ms  12D3"), "{}", more.out);
     assert_eq!(more.err, "2.0 % of this daemon's pings to live members fail.\n");
 }
 
 #[tokio::test]
-async fn one_living_member_is_the_first() {
+async fn first_succeeds_only_on_the_first_live_member_by_name() {
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
     let offline = Problem { kind: "offline".into(), message: "this machine seems to be offline".into() };
-    let world = World::of(move |_| {
+    let env = TestEnv::with_daemon(move |_| {
         let is_gone = *is_gone.lock().unwrap();
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
         let members = [("gamma", MemberState::Alive), ("beta", MemberState::Alive), ("alpha", state)];
-        Says::yes(&Members {
+        FakeResponse::ok(&Members {
             former: vec![],
             members: members.map(|(name, state)| member(name, state)).to_vec(),
             problems: is_gone.then(|| offline.clone()).into_iter().collect(),
             probe_loss: None,
         })
     });
-    assert_eq!(world.chinwag(&["members", "--first"]).await, ran(1, "alpha\n", ""));
+    assert_eq!(env.chinwag(&["members", "--first"]).await, output(1, "alpha\n", ""));
     *gone.lock().unwrap() = true;
     let warning = "! this machine seems to be offline\n";
-    assert_eq!(world.chinwag(&["members", "--first"]).await, ran(0, "beta\n", warning));
-    assert_eq!(world.chinwag(&["members", "--first", "--tag", "role=db"]).await, ran(1, "", warning));
+    assert_eq!(env.chinwag(&["members", "--first"]).await, output(0, "beta\n", warning));
+    assert_eq!(env.chinwag(&["members", "--first", "--tag", "role=db"]).await, output(1, "", warning));
 }
 
 #[tokio::test]
-async fn a_verdict_is_explained() {
+async fn explain_prints_the_evidence_as_a_table() {
     let clue = |first_ms, last_ms, times, what| Clue { first_ms, last_ms, times, what };
     let found = |by: &str, found: &str| ClueKind::Found { by: by.into(), found: found.into() };
     let accused = |state, phi| ClueKind::Accused { state, by: "beta".into(), phi };
@@ -157,9 +157,9 @@ async fn a_verdict_is_explained() {
             clue(20, 20, 1, ClueKind::Alive { incarnation: 4 }),
         ],
     };
-    let world = World::of(move |request| {
+    let env = TestEnv::with_daemon(move |request| {
         assert_eq!(request.path, "/v1/explain/gam%20ma");
-        Says::yes(&explained)
+        FakeResponse::ok(&explained)
     });
     let out = "\
 gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it is down.
@@ -172,7 +172,7 @@ gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it 
         900 ms  declared down by beta (φ 8.0)
          20 ms  confirmed that it is alive (incarnation 4)
 ";
-    assert_eq!(world.chinwag(&["explain", "gam ma"]).await.out, out);
+    assert_eq!(env.chinwag(&["explain", "gam ma"]).await.out, out);
 }
 
 #[tokio::test]
@@ -213,17 +213,17 @@ async fn an_explanation_begins_with_its_conclusion() {
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();
         let explained = Explained { member, phi_down: 8.0, problems, evidence };
-        let world = World::of(move |_| Says::yes(&explained));
-        let told = world.chinwag(&["explain", "cy"]).await;
-        assert_eq!(told.out.lines().next(), Some(conclusion));
-        assert_eq!(told.out.lines().count(), 4, "{}", told.out);
-        assert_eq!(told.err, "--all shows also the evidence of earlier incidents.\n");
-        assert_eq!(world.chinwag(&["explain", "cy", "--all"]).await.out.lines().count(), 6);
+        let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
+        let result = env.chinwag(&["explain", "cy"]).await;
+        assert_eq!(result.out.lines().next(), Some(conclusion));
+        assert_eq!(result.out.lines().count(), 4, "{}", result.out);
+        assert_eq!(result.err, "--all shows also the evidence of earlier incidents.\n");
+        assert_eq!(env.chinwag(&["explain", "cy", "--all"]).await.out.lines().count(), 6);
     }
 }
 
 #[tokio::test]
-async fn it_is_told_who_cannot_reach_whom() {
+async fn reach_lists_the_pairs_that_cannot_connect() {
     let id = |n: u8| NodeId::from_bytes([n; 32]);
     let unheard = |name: &str, n, why| Unheard { name: name.into(), id: id(n), why };
     let answer = |name: &str, n, unheard: Vec<Unheard>| ReachAnswer {
@@ -261,15 +261,15 @@ async fn it_is_told_who_cannot_reach_whom() {
         down: (0..9).map(|n| gone(&format!("eta-{n}"))).collect(),
     };
     let replies = Mutex::new(vec![ill.clone(), ill, alone, well]);
-    let world = World::of(move |request| {
+    let env = TestEnv::with_daemon(move |request| {
         assert_eq!(request.path, "/v1/reach");
-        Says::yes(&replies.lock().unwrap().pop().unwrap())
+        FakeResponse::ok(&replies.lock().unwrap().pop().unwrap())
     });
     let out = "2 of 2 members answered within 12 ms, and all reach each other.\n";
-    assert_eq!(world.chinwag(&["reach"]).await, ran(0, out, ""));
+    assert_eq!(env.chinwag(&["reach"]).await, output(0, out, ""));
     assert_eq!(
-        world.chinwag(&["reach"]).await,
-        ran(0, "There is no other member to call. eta is offline and was not called.\n", "")
+        env.chinwag(&["reach"]).await,
+        output(0, "There is no other member to call. eta is offline and was not called.\n", "")
     );
     let out = "\
 3 of 13 members answered within 4.0 s. 9 members are offline and were not called: eta-0 to eta-8.
@@ -281,8 +281,8 @@ gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
 alpha  gamma       connected, but gamma receives nothing
 gamma  beta        no connection can be opened
 ";
-    assert_eq!(world.chinwag(&["reach"]).await, ran(1, out, ""));
-    let json = world.chinwag(&["reach", "--json"]).await;
+    assert_eq!(env.chinwag(&["reach"]).await, output(1, out, ""));
+    let json = env.chinwag(&["reach", "--json"]).await;
     assert_eq!(json.exit, "1");
     assert!(json.out.starts_with("{\"schema\":\"chinwag.reach/1\",\"after_ms\":4000"), "{}", json.out);
 }

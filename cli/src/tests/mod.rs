@@ -2,14 +2,14 @@
 
 use crate::args::Cli;
 use crate::context::{Context, Global};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::fixtures::{asked, change, id};
 use crate::render::output::Output;
 use crate::run::{dispatch, finish};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::*;
 use chinwag_base::NodeId;
-use chinwag_fake::{Asked, Fake, Says};
+use chinwag_fake::{Fake, FakeRequest, FakeResponse};
 use clap::FromArgMatches as _;
 use std::io::{self, Write};
 use std::path::Path;
@@ -48,7 +48,7 @@ impl Sink {
 }
 
 #[derive(Debug, PartialEq)]
-struct Ran {
+struct CmdOutput {
     exit: String,
     out: String,
     err: String,
@@ -59,7 +59,7 @@ fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: 
     Context {
         global: cli.global.clone(),
         runtime: Runtime::at(runtime),
-        out: Output::to(data, prose, json),
+        out: Output::from_writers(data, prose, json),
         started: Instant::now(),
     }
 }
@@ -69,54 +69,54 @@ fn parse(line: &[&str]) -> Cli {
     Cli::from_arg_matches(&Cli::grouped().get_matches_from(words)).unwrap()
 }
 
-async fn chinwag(runtime: &Path, line: &[&str]) -> Ran {
+async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {
     let cli = parse(line);
     let (out, err) = (Sink::default(), Sink::default());
     let mut context = context(&cli, runtime, out.clone(), err.clone());
     let result = dispatch(cli.command, &mut context).await;
     let exit = format!("{:?}", finish(result, &mut context.out));
-    Ran {
+    CmdOutput {
         exit: exit.replace("ExitCode(unix_exit_status(", "").replace("))", ""),
         out: out.text(),
         err: err.text(),
     }
 }
 
-struct World {
+struct TestEnv {
     dir: tempfile::TempDir,
     fakes: Vec<Fake>,
 }
 
-impl World {
+impl TestEnv {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         Runtime::at(dir.path().join("r")).create().unwrap();
-        World { dir, fakes: Vec::new() }
+        TestEnv { dir, fakes: Vec::new() }
     }
 
     /// With one daemon.
-    fn of(says: impl Fn(&Asked) -> Says + Send + Sync + 'static) -> Self {
-        let mut world = World::new();
-        world.daemon("alpha", says);
-        world
+    fn with_daemon(respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static) -> Self {
+        let mut env = TestEnv::new();
+        env.daemon("alpha", respond);
+        env
     }
 
     fn runtime(&self) -> std::path::PathBuf {
         self.dir.path().join("r")
     }
 
-    fn daemon(&mut self, name: &str, says: impl Fn(&Asked) -> Says + Send + Sync + 'static) {
-        self.daemon_in(name, None, says);
+    fn daemon(&mut self, name: &str, respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static) {
+        self.daemon_in(name, None, respond);
     }
 
     fn daemon_in(
         &mut self,
         name: &str,
         overlay: Option<&str>,
-        says: impl Fn(&Asked) -> Says + Send + Sync + 'static,
+        respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static,
     ) {
         let socket = self.runtime().join(format!("{name}.sock"));
-        self.fakes.push(Fake::listen(&socket, says));
+        self.fakes.push(Fake::listen(&socket, respond));
         let entry = Entry {
             name: name.parse().unwrap(),
             pid: std::process::id(),
@@ -130,13 +130,13 @@ impl World {
         std::fs::write(self.runtime().join(format!("{name}.json")), to_json(&entry)).unwrap();
     }
 
-    async fn chinwag(&self, line: &[&str]) -> Ran {
+    async fn chinwag(&self, line: &[&str]) -> CmdOutput {
         chinwag(&self.runtime(), line).await
     }
 }
 
-fn ran(exit: u8, out: &str, err: &str) -> Ran {
-    Ran { exit: exit.to_string(), out: out.into(), err: err.into() }
+fn output(exit: u8, out: &str, err: &str) -> CmdOutput {
+    CmdOutput { exit: exit.to_string(), out: out.into(), err: err.into() }
 }
 
 fn keys(names: &[&str]) -> Keys {

@@ -3,9 +3,9 @@
 use super::*;
 
 /// A closed pipe.
-struct Gone;
+struct ClosedPipe;
 
-impl Write for Gone {
+impl Write for ClosedPipe {
     fn write(&mut self, _: &[u8]) -> io::Result<usize> {
         Err(io::ErrorKind::BrokenPipe.into())
     }
@@ -16,21 +16,22 @@ impl Write for Gone {
 
 #[tokio::test]
 async fn an_error_is_one_json_object_on_standard_error() {
-    let world =
-        World::of(|_| Says::no(&Failure::new(Kind::Storage, "the disk is full").because("0 bytes left")));
-    let told = world.chinwag(&["--json", "set", "k", "v"]).await;
+    let env = TestEnv::with_daemon(|_| {
+        FakeResponse::error(&Failure::new(Kind::Storage, "the disk is full").because("0 bytes left"))
+    });
+    let result = env.chinwag(&["--json", "set", "k", "v"]).await;
     let json = r#"{"schema":"chinwag.error/1","kind":"storage","message":"the disk is full","because":["0 bytes left"],"try":[],"exit":4}"#;
-    assert_eq!(told, ran(4, "", &format!("{json}\n")));
+    assert_eq!(result, output(4, "", &format!("{json}\n")));
 }
 
 #[tokio::test]
-async fn a_reader_that_has_gone_is_no_error() {
-    let world = World::of(|_| Says::yes(&keys(&["a", "b"])));
+async fn a_closed_output_pipe_is_not_an_error() {
+    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&keys(&["a", "b"])));
     let cli = parse(&["keys"]);
     let err = Sink::default();
-    let mut context = context(&cli, &world.runtime(), Gone, err.clone());
+    let mut context = context(&cli, &env.runtime(), ClosedPipe, err.clone());
     let result = dispatch(cli.command, &mut context).await;
-    assert!(matches!(result, Err(End::ReaderGone)), "{result:?}");
+    assert!(matches!(result, Err(Abort::BrokenPipe)), "{result:?}");
     assert_eq!(
         format!("{:?}", finish(result, &mut context.out)),
         format!("{:?}", std::process::ExitCode::SUCCESS)

@@ -3,17 +3,17 @@
 use super::*;
 
 #[tokio::test]
-async fn a_mistyped_invite_is_told_before_anybody_is_asked() {
-    let world = World::of(|_| Says::Silence);
-    let told = world.chinwag(&["join", "cw2home-7QX4-M2KD"]).await;
-    assert!(told.err.starts_with("error: the invite is mistyped or cut short"), "{}", told.err);
-    assert_eq!(told.exit, "2");
-    assert_eq!(world.chinwag(&["join", "hello"]).await.exit, "2");
-    assert_eq!(world.fakes[0].asked(), []);
+async fn a_mistyped_invite_fails_before_any_request() {
+    let env = TestEnv::with_daemon(|_| FakeResponse::Hang);
+    let result = env.chinwag(&["join", "cw2home-7QX4-M2KD"]).await;
+    assert!(result.err.starts_with("error: the invite is mistyped or cut short"), "{}", result.err);
+    assert_eq!(result.exit, "2");
+    assert_eq!(env.chinwag(&["join", "hello"]).await.exit, "2");
+    assert_eq!(env.fakes[0].requests(), []);
 }
 
 #[tokio::test]
-async fn an_invite_is_a_command_to_type() {
+async fn invite_prints_a_join_command() {
     let overlay = Overlay { name: "home".parse().unwrap(), id: chinwag_base::OverlayId::from_bytes([0; 16]) };
     let reply = InviteReply {
         token: "cw2home-X".into(),
@@ -26,18 +26,18 @@ async fn an_invite_is_a_command_to_type() {
         addresses: vec!["/ip4/192.168.1.20/tcp/7171".parse().unwrap()],
         open_admins: vec!["ada".into()],
     };
-    let world = World::of(move |_| Says::yes(&reply));
-    let told = world.chinwag(&["invite", "--expires", "10m"]).await;
+    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&reply));
+    let result = env.chinwag(&["invite", "--expires", "10m"]).await;
     let err = "Good for one use within 10m00s, as member. Type this on the other machine:\n\
                Works on this network only. For elsewhere, run `chinwag invite` on ada.\n";
-    assert_eq!(told, ran(0, "  chinwag join cw2home-X\n", err));
-    assert_eq!(world.fakes[0].asked()[0].body, r#"{"uses":1,"expires_s":600,"role":"member"}"#);
+    assert_eq!(result, output(0, "  chinwag join cw2home-X\n", err));
+    assert_eq!(env.fakes[0].requests()[0].body, r#"{"uses":1,"expires_s":600,"role":"member"}"#);
 }
 
 #[tokio::test]
-async fn a_check_needs_three() {
+async fn lab_check_requires_three_daemons() {
     let dir = tempfile::tempdir().unwrap();
-    let told = chinwag(dir.path(), &["lab", "2", "--check"]).await;
-    assert!(told.err.starts_with("error: --check needs three daemons or more"), "{}", told.err);
-    assert_eq!(told.exit, "2");
+    let result = chinwag(dir.path(), &["lab", "2", "--check"]).await;
+    assert!(result.err.starts_with("error: --check needs three daemons or more"), "{}", result.err);
+    assert_eq!(result.exit, "2");
 }

@@ -6,7 +6,7 @@ use chinwag_api::{
 use std::time::Duration;
 
 /// A daemon that takes longer counts as unresponsive.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Writes that fit a tall terminal.
 const WRITES_MAX: u32 = 60;
 /// Keys that are listed; `chinwag keys` shows all.
@@ -14,7 +14,7 @@ const KEYS_MAX: u32 = 500;
 
 /// The replies that the overview needs.
 #[derive(Debug, Clone)]
-pub(crate) struct Answers {
+pub(crate) struct Replies {
     pub(crate) status: Status,
     pub(crate) members: Members,
     pub(crate) history: History,
@@ -23,43 +23,43 @@ pub(crate) struct Answers {
 
 /// The request of a detail screen.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum DetailRequest {
     /// The evidence about the member with this id.
-    Why(String),
+    Evidence(String),
     /// The first keys with their values.
     Keys,
     /// The connectivity. It makes every member ping, so it is requested once.
     Reach,
 }
 
-/// The answer to a [`Question`].
+/// The answer to a [`DetailRequest`].
 #[derive(Debug, Clone)]
 pub(crate) enum Detail {
-    Why(Box<Explained>),
+    Evidence(Box<Explained>),
     Keys(Cells),
     Reach(Reach),
 }
 
 /// Fetches the overview's data, with the history since `after`.
-pub(crate) async fn answers(client: &Client, after: Option<(u64, u64)>) -> Result<Answers, Failure> {
-    let client = client.clone().with_timeout(PATIENCE);
+pub(crate) async fn replies(client: &Client, after: Option<(u64, u64)>) -> Result<Replies, Failure> {
+    let client = client.clone().with_timeout(REPLY_TIMEOUT);
     let (status, members, history, writes) = tokio::try_join!(
         client.status(),
         client.members(),
         client.history(after),
         client.writes(WRITES_MAX)
     )?;
-    Ok(Answers { status, members, history, writes: writes.writes })
+    Ok(Replies { status, members, history, writes: writes.writes })
 }
 
 /// Fetches the data of a detail screen.
-pub(crate) async fn detail(client: &Client, question: &Question) -> Result<Detail, Failure> {
-    Ok(match question {
-        Question::Why(id) => Detail::Why(Box::new(client.explain(id).await?)),
-        Question::Keys => {
+pub(crate) async fn detail(client: &Client, request: &DetailRequest) -> Result<Detail, Failure> {
+    Ok(match request {
+        DetailRequest::Evidence(id) => Detail::Evidence(Box::new(client.explain(id).await?)),
+        DetailRequest::Keys => {
             let query = CellsQuery { siblings: true, limit: Some(KEYS_MAX), ..CellsQuery::default() };
             Detail::Keys(client.cells(&query).await?)
         }
-        Question::Reach => Detail::Reach(client.reach().await?),
+        DetailRequest::Reach => Detail::Reach(client.reach().await?),
     })
 }

@@ -10,16 +10,16 @@ mod tests;
 mod timeline;
 
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::process::Stop;
 use crate::render::output::Output;
 use crate::render::time::now_unix_ms;
 use anstyle::AnsiColor;
 use chinwag_api::{Client, Exit, Failure, Kind};
 use draw::{Palette, draw};
-use fetch::{Answers, Detail, Question, answers, detail};
+use fetch::{Detail, DetailRequest, Replies, detail, replies};
 use jiff::tz::TimeZone;
-use model::{Model, Wish};
+use model::{Action, Model};
 use ratatui::DefaultTerminal;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
@@ -31,29 +31,29 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// The refresh interval.
-const EVERY: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
 const SIZE: (u16, u16) = (120, 40);
 /// Lines of the lists in a single frame.
 const LISTED: u16 = 12;
 
 /// An input of the event loop.
-enum Arrival {
+enum LoopEvent {
     Key(Event),
-    Answers(Box<Result<Answers, Failure>>),
-    Detail(Question, Box<Result<Detail, Failure>>),
+    Replies(Box<Result<Replies, Failure>>),
+    Detail(DetailRequest, Box<Result<Detail, Failure>>),
 }
 
 async fn first(context: &Context) -> Result<(Client, Model), Failure> {
     let client = context.client()?;
-    let first = answers(&client, None).await?;
+    let first = replies(&client, None).await?;
     Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
 }
 
 /// Prints one frame. The answer is yes if all members agree.
-pub(crate) async fn once(context: &mut Context) -> Result<Exit, End> {
+pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
     let (_, model) = first(context).await?;
-    let exit = if model.verdict().is_agreed { Exit::Yes } else { Exit::No };
+    let exit = if model.summary().is_agreed { Exit::Yes } else { Exit::No };
     let (width, height) = match context.out.is_terminal() {
         true => ratatui::crossterm::terminal::size().unwrap_or(SIZE),
         false => SIZE,
@@ -69,7 +69,7 @@ pub(crate) async fn once(context: &mut Context) -> Result<Exit, End> {
 }
 
 /// Shows the overlay until the user quits.
-pub(crate) async fn run(context: &mut Context) -> Result<Exit, End> {
+pub(crate) async fn run(context: &mut Context) -> Result<Exit, Abort> {
     if !context.out.is_terminal() {
         let failure = Failure::new(Kind::BadRequest, "standard output is not a terminal");
         return Err(failure.hint("chinwag top --once").into());
@@ -88,63 +88,63 @@ async fn watch(
     client: Client,
     mut model: Model,
     palette: Palette,
-) -> Result<Exit, End> {
-    let (arrive, mut arrivals) = mpsc::channel(64);
-    let keys = arrive.clone();
+) -> Result<Exit, Abort> {
+    let (sender, mut events) = mpsc::channel(64);
+    let keys = sender.clone();
     // Reading a key blocks. The thread ends with the process, or with the channel.
     std::thread::spawn(move || {
         while let Ok(event) = event::read() {
-            if keys.blocking_send(Arrival::Key(event)).is_err() {
+            if keys.blocking_send(LoopEvent::Key(event)).is_err() {
                 return;
             }
         }
     });
     let mut stop = Stop::new()?;
-    let mut tick = interval(EVERY);
+    let mut tick = interval(REFRESH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut is_asking, mut is_asking_detail) = (false, false);
+    let (mut is_fetching, mut is_fetching_detail) = (false, false);
     loop {
         terminal.draw(|frame| {
             let area = frame.area();
             model.column_s = draw(&model, true, palette, area, frame.buffer_mut());
         })?;
-        let mut wish = Wish::Draw;
+        let mut action = Action::Draw;
         tokio::select! {
-            arrival = arrivals.recv() => match arrival {
-                Some(Arrival::Key(Event::Key(key))) if key.kind != KeyEventKind::Release => wish = model.press(key),
-                Some(Arrival::Answers(answers)) => {
-                    is_asking = false;
-                    model.take(*answers, now_unix_ms() / 1_000);
+            event = events.recv() => match event {
+                Some(LoopEvent::Key(Event::Key(key))) if key.kind != KeyEventKind::Release => action = model.press(key),
+                Some(LoopEvent::Replies(replies)) => {
+                    is_fetching = false;
+                    model.update(*replies, now_unix_ms() / 1_000);
                 }
-                Some(Arrival::Detail(question, detail)) => {
-                    is_asking_detail = false;
-                    wish = model.answer(&question, *detail);
+                Some(LoopEvent::Detail(request, detail)) => {
+                    is_fetching_detail = false;
+                    action = model.set_detail(&request, *detail);
                 }
                 _ => {}
             },
             _ = tick.tick() => {
-                if !is_asking && !model.is_paused {
-                    is_asking = true;
-                    let (client, after, arrive) = (client.clone(), model.timeline.after(), arrive.clone());
+                if !is_fetching && !model.is_paused {
+                    is_fetching = true;
+                    let (client, after, sender) = (client.clone(), model.timeline.after(), sender.clone());
                     tokio::spawn(async move {
-                        let answers = Box::new(answers(&client, after).await);
-                        let _ = arrive.send(Arrival::Answers(answers)).await;
+                        let replies = Box::new(replies(&client, after).await);
+                        let _ = sender.send(LoopEvent::Replies(replies)).await;
                     });
                 }
                 if model.is_outdated() {
-                    wish = Wish::Ask;
+                    action = Action::Fetch;
                 }
             }
             () = stop.wait() => return Ok(Exit::Interrupted),
         }
-        match (wish, model.question()) {
-            (Wish::Quit, _) => return Ok(Exit::Yes),
-            (Wish::Ask, Some(question)) if !is_asking_detail => {
-                is_asking_detail = true;
-                let (client, arrive) = (client.clone(), arrive.clone());
+        match (action, model.request()) {
+            (Action::Quit, _) => return Ok(Exit::Yes),
+            (Action::Fetch, Some(request)) if !is_fetching_detail => {
+                is_fetching_detail = true;
+                let (client, sender) = (client.clone(), sender.clone());
                 tokio::spawn(async move {
-                    let detail = Box::new(detail(&client, &question).await);
-                    let _ = arrive.send(Arrival::Detail(question, detail)).await;
+                    let detail = Box::new(detail(&client, &request).await);
+                    let _ = sender.send(LoopEvent::Detail(request, detail)).await;
                 });
             }
             _ => {}

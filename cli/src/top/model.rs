@@ -1,8 +1,8 @@
 //! The state of `chinwag top`, and its key bindings.
 
-use super::fetch::{Answers, Detail, Question};
+use super::fetch::{Detail, DetailRequest, Replies};
 use super::timeline::{SPAN_S, Timeline};
-use crate::render::summary::{Coming, NoAnswer, Seen, Verdict, View, verdict};
+use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, summarize};
 use chinwag_api::{Digest, Failure, LatestWrite, Member, MemberState, Members, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{Mark, MarkKind, NodeId};
@@ -11,7 +11,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::cmp::Reverse;
 
 /// Up to this many members each have a row. Beyond it, those that were always in sync share one.
-const FOLD: usize = 24;
+const ROWS_MAX: usize = 24;
 /// Characters of a name in a sentence. Valid names are shorter, unless a name is shared.
 const NAME_MAX: usize = 80;
 
@@ -19,11 +19,11 @@ const NAME_MAX: usize = 80;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Screen {
     /// All members.
-    Now,
+    Overview,
     /// The evidence about a member.
-    Why(NodeId),
+    Evidence(NodeId),
     /// Keys and values, or one key of them.
-    Keys { chosen: usize, is_open: bool },
+    Keys { selected: usize, is_open: bool },
     /// The connectivity matrix.
     Reach,
     /// The key bindings and the legend.
@@ -54,10 +54,10 @@ impl Sort {
 
 /// The event loop's next action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum Action {
     Draw,
     /// Fetch the screen's data.
-    Ask,
+    Fetch,
     Quit,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Model {
     pub(crate) screen: Screen,
     /// The second that is shown, if not the present.
     pub(crate) at: Option<u64>,
-    pub(crate) chosen: Option<NodeId>,
+    pub(crate) selected: Option<NodeId>,
     pub(crate) sort: Sort,
     pub(crate) filter: String,
     pub(crate) is_typing: bool,
@@ -98,19 +98,19 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    pub(crate) fn new(answers: Answers, now: u64, zone: TimeZone) -> Self {
+    pub(crate) fn new(replies: Replies, now: u64, zone: TimeZone) -> Self {
         let mut timeline = Timeline::default();
-        timeline.take(answers.history);
+        timeline.update(replies.history);
         Model {
-            status: answers.status,
-            members: answers.members,
-            writes: answers.writes,
+            status: replies.status,
+            members: replies.members,
+            writes: replies.writes,
             timeline,
             detail: None,
             detail_of: None,
-            screen: Screen::Now,
+            screen: Screen::Overview,
             at: None,
-            chosen: None,
+            selected: None,
             sort: Sort::default(),
             filter: String::new(),
             is_typing: false,
@@ -123,11 +123,11 @@ impl Model {
     }
 
     /// Applies the replies of the second `now`, or records that the daemon is unresponsive.
-    pub(crate) fn take(&mut self, answers: Result<Answers, Failure>, now: u64) {
-        match answers {
-            Ok(answers) => {
-                self.timeline.take(answers.history);
-                (self.status, self.members, self.writes) = (answers.status, answers.members, answers.writes);
+    pub(crate) fn update(&mut self, replies: Result<Replies, Failure>, now: u64) {
+        match replies {
+            Ok(replies) => {
+                self.timeline.update(replies.history);
+                (self.status, self.members, self.writes) = (replies.status, replies.members, replies.writes);
                 self.lost = None;
             }
             Err(_) => self.lost = self.lost.or(Some(self.now)),
@@ -146,31 +146,31 @@ impl Model {
     }
 
     /// Stores the reply for a detail screen. If the screen has changed since, it requests a new fetch.
-    pub(crate) fn answer(&mut self, question: &Question, answer: Result<Detail, Failure>) -> Wish {
-        if self.question().as_ref() != Some(question) {
-            return Wish::Ask;
+    pub(crate) fn set_detail(&mut self, request: &DetailRequest, answer: Result<Detail, Failure>) -> Action {
+        if self.request().as_ref() != Some(request) {
+            return Action::Fetch;
         }
         (self.detail, self.detail_of) = (Some(answer), Some(self.status.digest));
-        Wish::Draw
+        Action::Draw
     }
 
     /// Whether the answer on the screen is outdated.
     pub(crate) fn is_outdated(&self) -> bool {
         match self.screen {
             _ if self.is_paused => false,
-            Screen::Why(_) => true,
+            Screen::Evidence(_) => true,
             Screen::Keys { .. } => self.detail_of.as_ref() != Some(&self.status.digest),
-            Screen::Now | Screen::Reach | Screen::Help => false,
+            Screen::Overview | Screen::Reach | Screen::Help => false,
         }
     }
 
     /// The request for the current detail screen.
-    pub(crate) fn question(&self) -> Option<Question> {
+    pub(crate) fn request(&self) -> Option<DetailRequest> {
         match self.screen {
-            Screen::Now | Screen::Help => None,
-            Screen::Why(id) => Some(Question::Why(id.to_string())),
-            Screen::Keys { .. } => Some(Question::Keys),
-            Screen::Reach => Some(Question::Reach),
+            Screen::Overview | Screen::Help => None,
+            Screen::Evidence(id) => Some(DetailRequest::Evidence(id.to_string())),
+            Screen::Keys { .. } => Some(DetailRequest::Keys),
+            Screen::Reach => Some(DetailRequest::Reach),
         }
     }
 
@@ -184,8 +184,8 @@ impl Model {
 
     /// A second as text.
     pub(crate) fn clock(&self, unix_s: u64, format: &str) -> String {
-        let moment = i64::try_from(unix_s).ok().and_then(|s| Timestamp::from_second(s).ok());
-        moment.map_or_else(String::new, |at| at.to_zoned(self.zone.clone()).strftime(format).to_string())
+        let timestamp = i64::try_from(unix_s).ok().and_then(|s| Timestamp::from_second(s).ok());
+        timestamp.map_or_else(String::new, |at| at.to_zoned(self.zone.clone()).strftime(format).to_string())
     }
 
     /// The time in the corner.
@@ -194,12 +194,12 @@ impl Model {
     }
 
     /// The summary of the displayed moment.
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn summary(&self) -> Summary {
         let Status { name, problems, overlay, coming, keys, .. } = &self.status;
         let problems = problems.iter().chain(&self.members.problems);
         let member = |member: &Member| {
             let is_live = self.at.is_none();
-            Seen {
+            MemberView {
                 name: short(&member.name),
                 is_self: member.is_self,
                 mark: self.mark(member).byte(),
@@ -207,13 +207,13 @@ impl Model {
                 down_in_ms: member.down_in_ms.filter(|_| is_live),
             }
         };
-        verdict(&View {
+        summarize(&View {
             name: short(name),
-            failure: self.lost.filter(|_| self.at.is_none()).map(|_| NoAnswer::Daemon),
+            failure: self.lost.filter(|_| self.at.is_none()).map(|_| FetchError::Daemon),
             at: self.past().map(|at| self.clock(at, "%H:%M:%S")),
             problems: problems.map(|problem| problem.kind.clone()).collect(),
             no_overlay: overlay.is_none(),
-            coming: coming.as_ref().map(|c| Coming { from: short(&c.from), cells: c.cells, of: c.of }),
+            coming: coming.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
             keys: Some(*keys),
             only_here: self.status.only_here,
             members: self.members.members.iter().map(member).collect(),
@@ -251,10 +251,10 @@ impl Model {
 
     /// The members in their order, and those that were in sync all the time and share a row.
     pub(crate) fn rows(&self) -> (Vec<Row<'_>>, Vec<Row<'_>>) {
-        let is_meant = |row: &Row<'_>| self.filter.is_empty() || row.name.contains(&self.filter);
+        let is_selected = |row: &Row<'_>| self.filter.is_empty() || row.name.contains(&self.filter);
         let rows = self.members.members.iter().map(|member| self.row(member));
-        let mut rows: Vec<Row<'_>> = rows.filter(is_meant).collect();
-        let is_folded = rows.len() > FOLD && self.sort == Sort::Name && self.filter.is_empty();
+        let mut rows: Vec<Row<'_>> = rows.filter(is_selected).collect();
+        let is_folded = rows.len() > ROWS_MAX && self.sort == Sort::Name && self.filter.is_empty();
         rows.sort_by(|a, b| (!a.member.is_self, &a.name).cmp(&(!b.member.is_self, &b.name)));
         match self.sort {
             Sort::Name if !is_folded => {}
@@ -268,19 +268,19 @@ impl Model {
             return (rows, Vec::new());
         }
         let (from, until) = (self.end().saturating_sub(SPAN_S - 1), self.end() + 1);
-        let is_calm = |row: &Row<'_>| {
+        let is_healthy_throughout = |row: &Row<'_>| {
             let is_well = |mark: Mark| mark.kind() != MarkKind::Stopped && mark <= Mark::IN_SYNC;
             let was_well = || (from..until).all(|second| is_well(self.timeline.mark(row.recorded, second)));
             !row.member.is_self && is_well(row.mark) && (row.recorded.is_none() || was_well())
         };
-        let (calm, shown) = rows.into_iter().partition(is_calm);
-        (shown, calm)
+        let (healthy, shown) = rows.into_iter().partition(is_healthy_throughout);
+        (shown, healthy)
     }
 
     /// Handles a key press.
-    pub(crate) fn press(&mut self, key: KeyEvent) -> Wish {
+    pub(crate) fn press(&mut self, key: KeyEvent) -> Action {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
-            return if key.code == KeyCode::Char('c') { Wish::Quit } else { Wish::Draw };
+            return if key.code == KeyCode::Char('c') { Action::Quit } else { Action::Draw };
         }
         if self.is_typing {
             match key.code {
@@ -290,50 +290,50 @@ impl Model {
                 KeyCode::Esc => (self.is_typing, self.filter) = (false, String::new()),
                 _ => {}
             }
-            return Wish::Draw;
+            return Action::Draw;
         }
         let step = if key.modifiers.contains(KeyModifiers::SHIFT) { 1 } else { self.column_s };
         match key.code {
-            KeyCode::Char('q') => return Wish::Quit,
+            KeyCode::Char('q') => return Action::Quit,
             KeyCode::Char('?') => self.screen = Screen::Help,
-            KeyCode::Char('k') => return self.open(Screen::Keys { chosen: 0, is_open: false }),
+            KeyCode::Char('k') => return self.open(Screen::Keys { selected: 0, is_open: false }),
             KeyCode::Char('r') => return self.open(Screen::Reach),
             KeyCode::Char('s') => self.sort = self.sort.next(),
             KeyCode::Char('p') => self.is_paused = !self.is_paused,
             KeyCode::Char('/') => self.is_typing = true,
-            KeyCode::Left if self.screen == Screen::Now => self.travel(step, false),
-            KeyCode::Right if self.screen == Screen::Now => self.travel(step, true),
+            KeyCode::Left if self.screen == Screen::Overview => self.seek(step, false),
+            KeyCode::Right if self.screen == Screen::Overview => self.seek(step, true),
             KeyCode::Up => self.choose(false),
             KeyCode::Down => self.choose(true),
             KeyCode::Enter => return self.enter(),
             KeyCode::Esc => self.back(),
             _ => {}
         }
-        Wish::Draw
+        Action::Draw
     }
 
-    fn open(&mut self, screen: Screen) -> Wish {
+    fn open(&mut self, screen: Screen) -> Action {
         (self.screen, self.detail) = (screen, None);
-        Wish::Ask
+        Action::Fetch
     }
 
-    fn enter(&mut self) -> Wish {
+    fn enter(&mut self) -> Action {
         match &mut self.screen {
-            Screen::Now => {
+            Screen::Overview => {
                 let (rows, _) = self.rows();
-                let chosen = rows.iter().find(|row| Some(row.member.id) == self.chosen);
+                let selected = rows.iter().find(|row| Some(row.member.id) == self.selected);
                 // Without a choice the member with the worst state is meant.
                 let worst = || rows.iter().filter(|row| !row.member.is_self).max_by_key(|row| row.mark);
-                match chosen.or_else(worst).map(|row| row.member.id) {
-                    Some(id) => self.open(Screen::Why(id)),
-                    None => Wish::Draw,
+                match selected.or_else(worst).map(|row| row.member.id) {
+                    Some(id) => self.open(Screen::Evidence(id)),
+                    None => Action::Draw,
                 }
             }
             Screen::Keys { is_open, .. } => {
                 *is_open = true;
-                Wish::Draw
+                Action::Draw
             }
-            _ => Wish::Draw,
+            _ => Action::Draw,
         }
     }
 
@@ -341,9 +341,9 @@ impl Model {
     fn back(&mut self) {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
-            Screen::Now if self.at.is_some() => self.at = None,
-            Screen::Now => (self.chosen, self.filter) = (None, String::new()),
-            _ => self.screen = Screen::Now,
+            Screen::Overview if self.at.is_some() => self.at = None,
+            Screen::Overview => (self.selected, self.filter) = (None, String::new()),
+            _ => self.screen = Screen::Overview,
         }
     }
 
@@ -352,22 +352,22 @@ impl Model {
             true => (at + 1).min(len.saturating_sub(1)),
             false => at.saturating_sub(1),
         };
-        if let Screen::Keys { chosen, .. } = &mut self.screen {
+        if let Screen::Keys { selected, .. } = &mut self.screen {
             let len = match &self.detail {
                 Some(Ok(Detail::Keys(cells))) => cells.cells.len(),
                 _ => 0,
             };
-            *chosen = moved(*chosen, len);
+            *selected = moved(*selected, len);
             return;
         }
         let (rows, _) = self.rows();
-        let at = rows.iter().position(|row| Some(row.member.id) == self.chosen);
+        let at = rows.iter().position(|row| Some(row.member.id) == self.selected);
         let next = at.map_or(0, |at| moved(at, rows.len()));
-        self.chosen = rows.get(next).map(|row| row.member.id);
+        self.selected = rows.get(next).map(|row| row.member.id);
     }
 
     /// Moves by a column, to its worst second, or by a second.
-    fn travel(&mut self, step: u64, is_forward: bool) {
+    fn seek(&mut self, step: u64, is_forward: bool) {
         let (now, end) = (self.at.unwrap_or(self.end()), self.end());
         let first = end.saturating_sub(SPAN_S - 1);
         let column = now / step;

@@ -1,8 +1,8 @@
 //! Frames as text. `CHINWAG_BLESS=1` writes those in `frames/` anew.
 
 use super::draw::{Palette, draw};
-use super::fetch::{Answers, Detail, Question};
-use super::model::{Model, Screen, Wish};
+use super::fetch::{Detail, DetailRequest, Replies};
+use super::model::{Action, Model, Screen};
 use chinwag_api::{Failure, Kind, Members, Reach, Status};
 use chinwag_base::{Mark, NodeId};
 use jiff::tz::TimeZone;
@@ -32,7 +32,7 @@ fn base64(bytes: &[u8]) -> Value {
     serde_json::to_value(chinwag_api::Base64(bytes.to_vec())).unwrap()
 }
 
-fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
+fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
     let member = |(n, (name, more, _)): (usize, &(&str, Value, Vec<u8>))| {
         let mut member = json!({
             "name": name, "id": id(n), "self": n == 0, "state": "alive", "phi": 0.2, "incarnation": 1,
@@ -70,7 +70,7 @@ fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
         write(NOW - 2, members[0].0, -3, &["nas", "vps"], None),
         write(NOW - 41, "visits", 1, &[], Some(34)),
     ];
-    Answers {
+    Replies {
         status: serde_json::from_value::<Status>(status).unwrap(),
         members: Members {
             former: vec![],
@@ -84,10 +84,10 @@ fn answers(members: &[(&str, Value, Vec<u8>)]) -> Answers {
 }
 
 /// Six members: one is down, one is suspected, and there were incidents before.
-fn troubled() -> Answers {
+fn with_faults() -> Replies {
     let down = |ago| (Mark::DOWN, ago);
     let suspect = |ago| (Mark::suspect(4.9), ago);
-    answers(&[
+    replies(&[
         ("ada", json!({"phi": null, "rtt_ms": null, "heard_ms": null}), marks(&[])),
         (
             "attic",
@@ -105,12 +105,12 @@ fn troubled() -> Answers {
     ])
 }
 
-fn well() -> Answers {
-    answers(&[("ada", json!({}), marks(&[])), ("bob", json!({}), marks(&[])), ("nas", json!({}), marks(&[]))])
+fn healthy() -> Replies {
+    replies(&[("ada", json!({}), marks(&[])), ("bob", json!({}), marks(&[])), ("nas", json!({}), marks(&[]))])
 }
 
-fn model(answers: Answers) -> Model {
-    Model::new(answers, NOW, TimeZone::UTC)
+fn model(replies: Replies) -> Model {
+    Model::new(replies, NOW, TimeZone::UTC)
 }
 
 fn frame(model: &Model, width: u16, height: u16) -> String {
@@ -128,21 +128,21 @@ fn line(cells: &[ratatui::buffer::Cell]) -> String {
     cells.iter().map(|cell| cell.symbol()).collect::<String>().trim_end().to_owned()
 }
 
-fn press(model: &mut Model, code: KeyCode) -> Wish {
+fn press(model: &mut Model, code: KeyCode) -> Action {
     model.press(KeyEvent::new(code, KeyModifiers::NONE))
 }
 
 #[test]
-fn frames_keep_their_shape() {
-    let mut past = model(troubled());
+fn frames_match_their_golden_files() {
+    let mut past = model(with_faults());
     past.at = Some(NOW - 500);
-    let mut lost = model(troubled());
+    let mut lost = model(with_faults());
     lost.take(Err(Failure::new(Kind::Unreachable, "gone")), NOW + 60);
     for (name, model, width, height) in [
-        ("now-120x40", model(troubled()), 120, 40),
-        ("now-80x24", model(troubled()), 80, 24),
-        ("now-60x20", model(troubled()), 60, 20),
-        ("well-80x24", model(well()), 80, 24),
+        ("now-120x40", model(with_faults()), 120, 40),
+        ("now-80x24", model(with_faults()), 80, 24),
+        ("now-60x20", model(with_faults()), 60, 20),
+        ("well-80x24", model(healthy()), 80, 24),
         ("past-80x24", past, 80, 24),
         ("lost-80x24", lost, 80, 24),
     ] {
@@ -156,19 +156,19 @@ fn frames_keep_their_shape() {
 }
 
 #[test]
-fn the_sentence_is_the_last_to_go() {
+fn the_summary_is_drawn_at_every_terminal_size() {
     for width in [1, 7, 20, 33, 60, 79, 110, 400] {
         for height in [1, 2, 3, 5, 8, 9, 12, 24, 90] {
-            let frame = frame(&model(troubled()), width, height);
+            let frame = frame(&model(with_faults()), width, height);
             assert!(frame.contains(['a', '…']), "{width}x{height}: {frame}");
         }
     }
-    assert_eq!(frame(&model(troubled()), 40, 1), "attic is down, and nas is suspected.\n");
+    assert_eq!(frame(&model(with_faults()), 40, 1), "attic is down, and nas is suspected.\n");
 }
 
 /// Names that would break a line, if anything in them was drawn as it is.
 #[test]
-fn hostile_names_stay_in_their_place() {
+fn hostile_names_do_not_break_the_layout() {
     let long = "x".repeat(65_536);
     let marks_on_a_letter = format!("a{}", "\u{301}".repeat(65_536));
     for name in [
@@ -181,7 +181,7 @@ fn hostile_names_stay_in_their_place() {
         "",
     ] {
         let down = json!({"state": "down"});
-        let hostile = answers(&[(name, json!({}), marks(&[])), (name, down, marks(&[(Mark::DOWN, 0..50)]))]);
+        let hostile = replies(&[(name, json!({}), marks(&[])), (name, down, marks(&[(Mark::DOWN, 0..50)]))]);
         for (width, height) in [(120, 40), (80, 24), (60, 20), (20, 5)] {
             let mut model = model(hostile.clone());
             let frame = frame(&model, width, height);
@@ -198,33 +198,37 @@ fn hostile_names_stay_in_their_place() {
 }
 
 #[test]
-fn keys_open_screens_and_lead_back() {
-    let mut model = model(troubled());
-    assert_eq!(press(&mut model, KeyCode::Enter), Wish::Ask);
-    assert_eq!(model.screen, Screen::Why(id(1)), "the worst member, unless one is chosen");
+fn key_presses_open_and_close_screens() {
+    let mut model = model(with_faults());
+    assert_eq!(press(&mut model, KeyCode::Enter), Action::Fetch);
+    assert_eq!(model.screen, Screen::Evidence(id(1)), "the worst member, unless one is chosen");
     press(&mut model, KeyCode::Esc);
     press(&mut model, KeyCode::Down);
     press(&mut model, KeyCode::Down);
     press(&mut model, KeyCode::Down);
     press(&mut model, KeyCode::Enter);
-    assert_eq!(model.screen, Screen::Why(id(2)));
-    assert_eq!(press(&mut model, KeyCode::Char('r')), Wish::Ask);
-    let late = model.answer(&Question::Keys, Err(Failure::new(Kind::Busy, "late")));
-    assert_eq!((late, model.detail.is_none()), (Wish::Ask, true), "an answer for another screen is dropped");
+    assert_eq!(model.screen, Screen::Evidence(id(2)));
+    assert_eq!(press(&mut model, KeyCode::Char('r')), Action::Fetch);
+    let late = model.set_detail(&DetailRequest::Keys, Err(Failure::new(Kind::Busy, "late")));
+    assert_eq!(
+        (late, model.detail.is_none()),
+        (Action::Fetch, true),
+        "an answer for another screen is dropped"
+    );
     let control = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-    assert_eq!((model.press(control), press(&mut model, KeyCode::Char('q'))), (Wish::Quit, Wish::Quit));
+    assert_eq!((model.press(control), press(&mut model, KeyCode::Char('q'))), (Action::Quit, Action::Quit));
 }
 
 #[test]
-fn time_moves_to_what_a_column_shows() {
-    let mut model = model(troubled());
+fn arrow_keys_seek_to_the_worst_second_of_a_column() {
+    let mut model = model(with_faults());
     frame(&model, 80, 24);
     model.column_s = 45;
     for _ in 0..11 {
         press(&mut model, KeyCode::Left);
     }
-    let verdict = model.verdict();
-    assert!(verdict.heading.ends_with("attic, pi and vps were down."), "{verdict:?}");
+    let summary = model.summary();
+    assert!(summary.heading.ends_with("attic, pi and vps were down."), "{summary:?}");
     for _ in 0..11 {
         press(&mut model, KeyCode::Right);
     }
@@ -236,43 +240,43 @@ fn time_moves_to_what_a_column_shows() {
 }
 
 #[test]
-fn new_seconds_join_the_strip_and_a_gap_is_blank() {
-    let mut model = model(well());
+fn history_updates_extend_the_timeline_and_leave_gaps_blank() {
+    let mut model = model(healthy());
     let since = json!({
         "rows_rev": 7,
         "seconds": {"from_unix_s": NOW + 3, "columns": [base64(&[0x30, 0x60, 0x30])], "writes": base64(&[0]), "others": base64(&[0])},
     });
-    let next = Answers { history: serde_json::from_value(since).unwrap(), ..well() };
-    model.take(Ok(next.clone()), NOW + 4);
-    model.take(Ok(next), NOW + 4);
+    let next = Replies { history: serde_json::from_value(since).unwrap(), ..healthy() };
+    model.update(Ok(next.clone()), NOW + 4);
+    model.update(Ok(next), NOW + 4);
     let of = |second| model.timeline.mark(Some(1), second);
     assert_eq!([of(NOW), of(NOW + 1), of(NOW + 3)], [Mark::IN_SYNC, Mark::BLANK, Mark::DOWN]);
     assert_eq!((model.timeline.last(), of(NOW - 897)), (Some(NOW + 3), Mark::BLANK));
 }
 
 #[test]
-fn many_calm_members_are_one_row() {
+fn many_healthy_members_share_one_row() {
     let names: Vec<String> = (0..40).map(|n| format!("n{n:02}")).collect();
     let fault = |n| if n == 7 { marks(&[(Mark::DOWN, 100..120)]) } else { marks(&[]) };
     let members: Vec<_> =
         names.iter().enumerate().map(|(n, name)| (name.as_str(), json!({}), fault(n))).collect();
-    let frame = frame(&model(answers(&members)), 80, 24);
+    let frame = frame(&model(replies(&members)), 80, 24);
     assert!(frame.contains("\nn00 *") && frame.contains("\nn07 ") && frame.contains("\n38 othe"), "{frame}");
     assert!(!frame.contains("\nn08 "), "{frame}");
 }
 
 #[test]
 fn the_matrix_shows_pairs_that_cannot_reach_each_other() {
-    let mut model = model(troubled());
+    let mut model = model(with_faults());
     press(&mut model, KeyCode::Char('r'));
-    let deaf = |to: usize, name: &str| json!([{"name": name, "id": id(to), "why": "silent"}]);
+    let unreachable = |to: usize, name: &str| json!([{"name": name, "id": id(to), "why": "silent"}]);
     let answer = |n: usize, name: &str, unheard: Value| json!({"name": name, "id": id(n), "after_ms": 1.0, "hears": 2, "unheard": unheard, "more": 0});
     let reach: Reach = serde_json::from_value(json!({
         "after_ms": 1500.0, "missing": [], "down": [],
-        "answers": [answer(0, "ada", json!([])), answer(4, "pi", deaf(5, "vps")), answer(5, "vps", deaf(4, "pi"))],
+        "answers": [answer(0, "ada", json!([])), answer(4, "pi", unreachable(5, "vps")), answer(5, "vps", unreachable(4, "pi"))],
     }))
     .unwrap();
-    model.answer(&Question::Reach, Ok(Detail::Reach(reach)));
+    model.set_detail(&DetailRequest::Reach, Ok(Detail::Reach(reach)));
     let frame = frame(&model, 80, 24);
     assert!(frame.contains("\npi and vps can't reach each other.\n"), "{frame}");
     assert_eq!(frame.matches(" no").count(), 2, "{frame}");

@@ -34,7 +34,7 @@ pub(super) struct Incident {
 
 impl Timeline {
     /// Applies a reply, and drops samples older than [`SPAN_S`].
-    pub(super) fn take(&mut self, history: History) {
+    pub(super) fn update(&mut self, history: History) {
         match history {
             History::Whole(whole) => {
                 self.row_of =

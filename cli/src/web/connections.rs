@@ -19,30 +19,30 @@ const UNREAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that one connection buffers in each direction.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// The pause after a failure to accept. The usual reason is that too many files are open.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(500);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Serves `router` until it is dropped.
 pub(super) async fn serve(listener: TcpListener, router: Router) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut open = tokio::task::JoinSet::new();
     loop {
-        let place =
-            places.clone().acquire_owned().await.expect("a place, because the semaphore is never closed");
+        let permit =
+            permits.clone().acquire_owned().await.expect("a place, because the semaphore is never closed");
         while open.try_join_next().is_some() {}
         match listener.accept().await {
             Ok((stream, _)) => {
                 let router = router.clone();
                 open.spawn(async move {
-                    let _place = place;
-                    converse(stream, router).await;
+                    let _permit = permit;
+                    serve_connection(stream, router).await;
                 });
             }
-            Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
 
-async fn converse(stream: TcpStream, router: Router) {
+async fn serve_connection(stream: TcpStream, router: Router) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_read_timeout(Some(RECEIVE_TIMEOUT));
     stream.set_write_timeout(Some(UNREAD_TIMEOUT));

@@ -37,7 +37,7 @@ impl fmt::Display for Token {
 
 /// Refuses requests that another website can cause.
 pub(super) async fn origin(request: Request, next: Next) -> Response {
-    let host = one(request.headers(), header::HOST).filter(|host| is_here(host));
+    let host = one(request.headers(), header::HOST).filter(|host| is_loopback_host(host));
     let Some(host) = host else {
         let failure = Failure::new(Kind::Refused, "this server is only for 127.0.0.1 and localhost");
         return Refused { status: StatusCode::MISDIRECTED_REQUEST, failure }.into_response();
@@ -70,7 +70,7 @@ fn one(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 }
 
 /// Whether `Host` names this machine. The port may be another one, as through an SSH tunnel.
-fn is_here(host: &str) -> bool {
+fn is_loopback_host(host: &str) -> bool {
     let (name, port) = host.split_once(':').unwrap_or((host, "80"));
     let is_port = port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok();
     is_port && (name == "127.0.0.1" || name.eq_ignore_ascii_case("localhost"))
@@ -81,9 +81,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_this_machine_are_here() {
+    fn only_loopback_host_headers_are_accepted() {
         for host in ["127.0.0.1", "127.0.0.1:7180", "localhost:1", "LOCALHOST:65535"] {
-            assert!(is_here(host), "{host}");
+            assert!(is_loopback_host(host), "{host}");
         }
         for host in [
             "",
@@ -102,7 +102,7 @@ mod tests {
             " localhost",
             "localhost:80@evil.example",
         ] {
-            assert!(!is_here(host), "{host}");
+            assert!(!is_loopback_host(host), "{host}");
         }
     }
 

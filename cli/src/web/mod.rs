@@ -41,12 +41,12 @@ const FILES: &[(&str, &str)] = files![
     "keys.js",
     "lab.js",
     "member.js",
-    "now.js",
+    "overview.js",
     "reach.js",
     "server.js",
     "strip.js",
     "text.js",
-    "verdict.js",
+    "summary.js",
     "view.js"
 ];
 

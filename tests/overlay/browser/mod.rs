@@ -228,12 +228,12 @@ fn relayed(socket: &Path, asked: &Asked) -> (u16, String) {
 
 /// The page has the sentences of `chinwag top`, whose tests read the same cases.
 async fn says_each_verdict(browser: &mut Browser) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/verdicts.json");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/summaries.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let cases = cases.as_array().unwrap();
     assert!(cases.len() > 15, "{} cases", cases.len());
     let all = json!(cases);
-    let said = format!("import('/verdict.js').then(({{verdict}}) => {all}.map((c) => verdict(c.view)))");
+    let said = format!("import('/summary.js').then(({{summarize}}) => {all}.map((c) => summarize(c.view)))");
     let said = browser.value(&said).await;
     for (case, said) in cases.iter().zip(said.as_array().unwrap()) {
         assert_eq!((&said["heading"], &said["line"]), (&case["heading"], &case["line"]), "{}", case["case"]);

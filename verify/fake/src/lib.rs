@@ -8,7 +8,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 /// A request that the fake daemon received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct FakeRequest {
     /// `GET` or `POST`.
     pub method: String,
     /// The path with its query.
@@ -21,7 +21,7 @@ pub struct Asked {
 
 /// A scripted response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Says {
+pub enum FakeResponse {
     /// A reply with this status and body.
     Reply(u16, String),
     /// A reply with this binary body.
@@ -31,24 +31,24 @@ pub enum Says {
     /// These bytes without HTTP framing, after which the connection closes.
     Raw(Vec<u8>),
     /// No response until the client disconnects.
-    Silence,
+    Hang,
 }
 
-impl Says {
+impl FakeResponse {
     /// This reply as JSON.
     ///
     /// # Panics
     /// If it can't be encoded.
-    pub fn yes(reply: &impl Serialize) -> Says {
-        Says::Reply(200, serde_json::to_string(reply).expect("a reply encodes"))
+    pub fn ok(reply: &impl Serialize) -> FakeResponse {
+        FakeResponse::Reply(200, serde_json::to_string(reply).expect("a reply encodes"))
     }
 
     /// This failure as JSON. Clients read its kind, not the status.
     ///
     /// # Panics
     /// If it can't be encoded.
-    pub fn no(failure: &impl Serialize) -> Says {
-        Says::Reply(400, serde_json::to_string(failure).expect("a failure encodes"))
+    pub fn error(failure: &impl Serialize) -> FakeResponse {
+        FakeResponse::Reply(400, serde_json::to_string(failure).expect("a failure encodes"))
     }
 }
 
@@ -56,7 +56,7 @@ impl Says {
 #[derive(Debug)]
 pub struct Fake {
     socket: PathBuf,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<FakeRequest>>>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -65,17 +65,20 @@ impl Fake {
     ///
     /// # Panics
     /// If the socket cannot be listened on.
-    pub fn listen(socket: &Path, says: impl Fn(&Asked) -> Says + Send + Sync + 'static) -> Fake {
+    pub fn listen(
+        socket: &Path,
+        respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static,
+    ) -> Fake {
         let listener =
             UnixListener::bind(socket).expect("a free socket, because the test made its directory");
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (log, says) = (asked.clone(), Arc::new(says));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (log, respond) = (requests.clone(), Arc::new(respond));
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, log.clone(), says.clone()));
+                tokio::spawn(serve(stream, log.clone(), respond.clone()));
             }
         });
-        Fake { socket: socket.to_owned(), asked, task }
+        Fake { socket: socket.to_owned(), requests, task }
     }
 
     /// The path of the socket.
@@ -84,8 +87,8 @@ impl Fake {
     }
 
     /// The received requests, in order.
-    pub fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().map(|asked| asked.clone()).unwrap_or_default()
+    pub fn requests(&self) -> Vec<FakeRequest> {
+        self.requests.lock().map(|requests| requests.clone()).unwrap_or_default()
     }
 }
 
@@ -95,26 +98,30 @@ impl Drop for Fake {
     }
 }
 
-async fn serve(mut stream: UnixStream, log: Arc<Mutex<Vec<Asked>>>, says: Arc<impl Fn(&Asked) -> Says>) {
-    let Some(asked) = read(&mut stream).await else { return };
+async fn serve(
+    mut stream: UnixStream,
+    log: Arc<Mutex<Vec<FakeRequest>>>,
+    respond: Arc<impl Fn(&FakeRequest) -> FakeResponse>,
+) {
+    let Some(request) = read_request(&mut stream).await else { return };
     if let Ok(mut log) = log.lock() {
-        log.push(asked.clone());
+        log.push(request.clone());
     }
-    let bytes = match says(&asked) {
-        Says::Reply(status, body) => format!(
+    let bytes = match respond(&request) {
+        FakeResponse::Reply(status, body) => format!(
             "HTTP/1.1 {status} X\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         )
         .into_bytes(),
-        Says::Bytes(body) => {
+        FakeResponse::Bytes(body) => {
             let head = "HTTP/1.1 200 OK\r\ncontent-type: application/octet-stream\r\ncontent-length: ";
             [format!("{head}{}\r\n\r\n", body.len()).as_bytes(), &body].concat()
         }
-        Says::Stream(body) => {
+        FakeResponse::Stream(body) => {
             format!("HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n{body}").into_bytes()
         }
-        Says::Raw(bytes) => bytes,
-        Says::Silence => {
+        FakeResponse::Raw(bytes) => bytes,
+        FakeResponse::Hang => {
             // Until the client hangs up.
             let _ = stream.read_to_end(&mut Vec::new()).await;
             return;
@@ -124,11 +131,11 @@ async fn serve(mut stream: UnixStream, log: Arc<Mutex<Vec<Asked>>>, says: Arc<im
     let _ = stream.shutdown().await;
 }
 
-async fn read(stream: &mut UnixStream) -> Option<Asked> {
+async fn read_request(stream: &mut UnixStream) -> Option<FakeRequest> {
     let mut bytes = Vec::new();
     loop {
-        if let Some(asked) = whole(&bytes) {
-            return Some(asked);
+        if let Some(request) = parse(&bytes) {
+            return Some(request);
         }
         if stream.read_buf(&mut bytes).await.ok()? == 0 {
             return None;
@@ -137,7 +144,7 @@ async fn read(stream: &mut UnixStream) -> Option<Asked> {
 }
 
 /// Parses a request; `None` while it is incomplete.
-fn whole(bytes: &[u8]) -> Option<Asked> {
+fn parse(bytes: &[u8]) -> Option<FakeRequest> {
     const END_OF_HEAD: &[u8] = b"\r\n\r\n";
     let at = bytes.windows(END_OF_HEAD.len()).position(|w| w == END_OF_HEAD)?;
     let head = std::str::from_utf8(&bytes[..at]).ok()?;
@@ -147,7 +154,11 @@ fn whole(bytes: &[u8]) -> Option<Asked> {
     let length = head
         .lines()
         .find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length: ")?.parse().ok());
-    let asked =
-        || Asked { method, path, body: String::from_utf8_lossy(body).into_owned(), bytes: body.to_vec() };
-    (body.len() >= length.unwrap_or(0)).then(asked)
+    let request = || FakeRequest {
+        method,
+        path,
+        body: String::from_utf8_lossy(body).into_owned(),
+        bytes: body.to_vec(),
+    };
+    (body.len() >= length.unwrap_or(0)).then(request)
 }

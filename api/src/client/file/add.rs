@@ -1,7 +1,7 @@
 //! Adds a file to the DHT.
 
 use super::manifest::{CHILDREN_MAX, Child, HEIGHT_MAX, Manifest};
-use super::{CHUNK_BYTES, IN_FLIGHT, bug};
+use super::{CHUNK_BYTES, IN_FLIGHT, panicked};
 use crate::client::Client;
 use crate::dht::{DhtAdded, DhtBlobQuery};
 use crate::failure::{Failure, Kind};
@@ -24,19 +24,19 @@ pub async fn add(
     query: &DhtBlobQuery,
     progress: impl FnMut(u64),
 ) -> Result<DhtAdded, Failure> {
-    let mut adding = Adding::new(client, *query, progress);
+    let mut upload = Upload::new(client, *query, progress);
     loop {
         let chunk = next_chunk(reader).await?;
         // A short chunk is the last one: reading on would find more in a file that is growing.
         let is_last = chunk.len() < CHUNK_BYTES;
         if !chunk.is_empty() {
             let len = chunk.len() as u64;
-            adding.chunks += 1;
-            let hash = adding.put(chunk, len).await?;
-            adding.append(0, Child { hash, len }).await?;
+            upload.chunks += 1;
+            let hash = upload.put(chunk, len).await?;
+            upload.append(0, Child { hash, len }).await?;
         }
         if is_last {
-            return adding.finish().await;
+            return upload.finish().await;
         }
     }
 }
@@ -53,34 +53,34 @@ async fn next_chunk(reader: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Fa
 }
 
 /// An upload in progress.
-pub(super) struct Adding<'a, P> {
+pub(super) struct Upload<'a, P> {
     client: &'a Client,
     query: DhtBlobQuery,
     /// Running puts. Each returns its number of file bytes, and the blob's expiry.
     puts: JoinSet<Result<(u64, Option<u64>), Failure>>,
     /// For each height, the children that are in no manifest yet.
     levels: Vec<Vec<Child>>,
-    held: u64,
+    stored_bytes: u64,
     chunks: u64,
     manifests: u64,
     expires: Option<u64>,
     progress: P,
-    begun: Instant,
+    started: Instant,
 }
 
-impl<'a, P: FnMut(u64)> Adding<'a, P> {
+impl<'a, P: FnMut(u64)> Upload<'a, P> {
     pub(super) fn new(client: &'a Client, query: DhtBlobQuery, progress: P) -> Self {
-        Adding {
+        Upload {
             client,
             query,
             puts: JoinSet::new(),
             levels: vec![Vec::new()],
-            held: 0,
+            stored_bytes: 0,
             chunks: 0,
             manifests: 0,
             expires: None,
             progress,
-            begun: Instant::now(),
+            started: Instant::now(),
         }
     }
 
@@ -88,11 +88,11 @@ impl<'a, P: FnMut(u64)> Adding<'a, P> {
     async fn put(&mut self, blob: Vec<u8>, file_bytes: u64) -> Result<BlobHash, Failure> {
         let hash = BlobHash::of(&blob);
         while self.puts.len() >= IN_FLIGHT {
-            self.one_is_held().await?;
+            self.finish_one_put().await?;
         }
         let (client, query, blob) = (self.client.clone(), self.query, Bytes::from(blob));
         self.puts.spawn(async move {
-            let put = super::retried(|| client.dht_put_blob(blob.clone(), &query), false).await?;
+            let put = super::with_retries(|| client.dht_put_blob(blob.clone(), &query), false).await?;
             if put.hash != hash {
                 return Err(Failure::new(
                     Kind::Incompatible,
@@ -105,12 +105,12 @@ impl<'a, P: FnMut(u64)> Adding<'a, P> {
         Ok(hash)
     }
 
-    async fn one_is_held(&mut self) -> Result<(), Failure> {
+    async fn finish_one_put(&mut self) -> Result<(), Failure> {
         let Some(put) = self.puts.join_next().await else { return Ok(()) };
-        let (file_bytes, expires) = put.map_err(|e| bug(&e))??;
+        let (file_bytes, expires) = put.map_err(|e| panicked(&e))??;
         self.expires = self.expires.into_iter().chain(expires).min();
-        self.held += file_bytes;
-        (self.progress)(self.held);
+        self.stored_bytes += file_bytes;
+        (self.progress)(self.stored_bytes);
         Ok(())
     }
 
@@ -151,18 +151,18 @@ impl<'a, P: FnMut(u64)> Adding<'a, P> {
         }
         // The root is stored last, so a file that can be found is complete.
         while !self.puts.is_empty() {
-            self.one_is_held().await?;
+            self.finish_one_put().await?;
         }
         let Child { hash, len } = self.close(height).await?;
         while !self.puts.is_empty() {
-            self.one_is_held().await?;
+            self.finish_one_put().await?;
         }
         Ok(DhtAdded {
             hash,
             bytes: len,
             chunks: self.chunks,
             manifests: self.manifests,
-            took_ms: self.begun.elapsed().as_secs_f64() * 1_000.0,
+            took_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: self.expires,
         })
     }

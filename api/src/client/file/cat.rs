@@ -1,7 +1,7 @@
 //! Reads a file from the DHT.
 
 use super::manifest::{Child, Manifest};
-use super::{IN_FLIGHT, bug};
+use super::{IN_FLIGHT, panicked};
 use crate::client::Client;
 use crate::dht::DhtGot;
 use crate::failure::{Failure, Kind};
@@ -28,51 +28,51 @@ pub async fn cat(
     timeout_ms: Option<u64>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<DhtGot, Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut got = DhtGot { hash, bytes: 0, chunks: 0, is_file: true, took_ms: 0.0 };
-    let blob = super::retried(|| client.dht_blob(hash, timeout_ms), false).await?;
+    let blob = super::with_retries(|| client.dht_blob(hash, timeout_ms), false).await?;
     let root = if as_blob { None } else { Manifest::from_blob(&blob).ok() };
     let Some(root) = root else {
         writer.write_all(&blob).await.map_err(|e| unwritable(&e))?;
         writer.flush().await.map_err(|e| unwritable(&e))?;
-        let took_ms = begun.elapsed().as_secs_f64() * 1_000.0;
+        let took_ms = started.elapsed().as_secs_f64() * 1_000.0;
         return Ok(DhtGot { bytes: blob.len() as u64, chunks: 1, is_file: false, took_ms, ..got });
     };
     drop(blob);
-    let of = root.len();
-    let mut walk = Walk::new(client, timeout_ms, root);
-    let mut coming: VecDeque<Coming> = VecDeque::new();
+    let total = root.len();
+    let mut chunks = ChunkIter::new(client, timeout_ms, root);
+    let mut fetches: VecDeque<ChunkFetch> = VecDeque::new();
     let mut more = true;
-    progress(0, of);
+    progress(0, total);
     loop {
-        while more && coming.len() < IN_FLIGHT {
-            match walk.next_chunk().await? {
-                Some(chunk) => coming.push_back(Coming::begin(client.clone(), chunk, timeout_ms)),
+        while more && fetches.len() < IN_FLIGHT {
+            match chunks.next_chunk().await? {
+                Some(chunk) => fetches.push_back(ChunkFetch::begin(client.clone(), chunk, timeout_ms)),
                 None => more = false,
             }
         }
-        let Some(next) = coming.pop_front() else { break };
-        let bytes = next.chunk().await.map_err(|failure| incomplete(failure, got.bytes, of))?;
+        let Some(next) = fetches.pop_front() else { break };
+        let bytes = next.chunk().await.map_err(|failure| incomplete(failure, got.bytes, total))?;
         writer.write_all(&bytes).await.map_err(|e| unwritable(&e))?;
         got.bytes += bytes.len() as u64;
         got.chunks += 1;
-        progress(got.bytes, of);
+        progress(got.bytes, total);
     }
     writer.flush().await.map_err(|e| unwritable(&e))?;
-    got.took_ms = begun.elapsed().as_secs_f64() * 1_000.0;
+    got.took_ms = started.elapsed().as_secs_f64() * 1_000.0;
     Ok(got)
 }
 
 /// A depth-first iterator over a file's chunks. It holds the remaining children at each height.
-pub(super) struct Walk<'a> {
+pub(super) struct ChunkIter<'a> {
     client: &'a Client,
     timeout_ms: Option<u64>,
     path: Vec<(u8, std::vec::IntoIter<Child>)>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> ChunkIter<'a> {
     pub(super) fn new(client: &'a Client, timeout_ms: Option<u64>, root: Manifest) -> Self {
-        Walk { client, timeout_ms, path: vec![(root.height(), root.into_children().into_iter())] }
+        ChunkIter { client, timeout_ms, path: vec![(root.height(), root.into_children().into_iter())] }
     }
 
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Child>, Failure> {
@@ -94,7 +94,7 @@ impl<'a> Walk<'a> {
 
     async fn manifest(&self, child: Child, height: u8) -> Result<Manifest, Failure> {
         let Child { hash, len } = child;
-        let blob = super::retried(|| self.client.dht_blob(hash, self.timeout_ms), true).await?;
+        let blob = super::with_retries(|| self.client.dht_blob(hash, self.timeout_ms), true).await?;
         let foreign = |why: String| {
             Failure::new(Kind::Incompatible, "the name is not that of a whole file").because(why)
         };
@@ -107,13 +107,13 @@ impl<'a> Walk<'a> {
 }
 
 /// A chunk being fetched. Dropping it ends the request.
-struct Coming(JoinHandle<Result<Vec<u8>, Failure>>);
+struct ChunkFetch(JoinHandle<Result<Vec<u8>, Failure>>);
 
-impl Coming {
+impl ChunkFetch {
     fn begin(client: Client, chunk: Child, timeout_ms: Option<u64>) -> Self {
         let Child { hash, len } = chunk;
-        Coming(tokio::spawn(async move {
-            let bytes = super::retried(|| client.dht_blob(hash, timeout_ms), true).await?;
+        ChunkFetch(tokio::spawn(async move {
+            let bytes = super::with_retries(|| client.dht_blob(hash, timeout_ms), true).await?;
             if bytes.len() as u64 != len {
                 return Err(Failure::new(Kind::Incompatible, "the name is not that of a whole file")
                     .because(format!(
@@ -126,18 +126,18 @@ impl Coming {
     }
 
     async fn chunk(mut self) -> Result<Vec<u8>, Failure> {
-        (&mut self.0).await.map_err(|e| bug(&e))?
+        (&mut self.0).await.map_err(|e| panicked(&e))?
     }
 }
 
-impl Drop for Coming {
+impl Drop for ChunkFetch {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-fn incomplete(failure: Failure, written: u64, of: u64) -> Failure {
-    failure.because(format!("{written} of {of} bytes had come"))
+fn incomplete(failure: Failure, written: u64, total: u64) -> Failure {
+    failure.because(format!("{written} of {total} bytes had come"))
 }
 
 fn unwritable(error: &std::io::Error) -> Failure {

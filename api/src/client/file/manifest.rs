@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_manifest_that_a_file_has_is_taken() {
+    fn non_canonical_manifests_are_refused() {
         let whole = CHUNK_BYTES as u64;
         assert!(Manifest::new(0, vec![]).unwrap().is_empty());
         assert_eq!(Manifest::new(0, vec![child(1, whole), child(2, 1)]).unwrap().len(), whole + 1);
@@ -191,7 +191,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_blob_is_a_manifest_or_is_not(bytes: Vec<u8>) {
+        fn a_decoded_manifest_encodes_to_the_same_blob(bytes: Vec<u8>) {
             let blob = [MAGIC, &bytes].concat();
             if let Ok(manifest) = Manifest::from_blob(&blob) {
                 // The encoding is canonical.

@@ -30,21 +30,21 @@ pub const CHUNK_BYTES: usize = RECORD_BYTES_MAX;
 pub const IN_FLIGHT: usize = 8;
 
 /// Attempts for one chunk before the transfer fails.
-const TRIES: u32 = 6;
+const ATTEMPTS_MAX: u32 = 6;
 /// The pause after a failed attempt. It doubles each time, three seconds in all.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Repeats a request for one blob until it succeeds, or another attempt cannot help.
-async fn retried<T, F>(request: impl Fn() -> F, missing_too: bool) -> Result<T, Failure>
+async fn with_retries<T, F>(request: impl Fn() -> F, retry_missing: bool) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    let mut pause = TRY_AGAIN_AFTER;
-    for _ in 1..TRIES {
+    let mut pause = RETRY_DELAY;
+    for _ in 1..ATTEMPTS_MAX {
         match request().await {
             Err(Failure { kind: Kind::Busy | Kind::Timeout, .. }) => {}
             // A chunk that a manifest names was stored: its owners can be handing it over at this moment.
-            Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) if missing_too => {}
+            Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) if retry_missing => {}
             done => return done,
         }
         tokio::time::sleep(pause).await;
@@ -54,6 +54,6 @@ where
 }
 
 /// A transfer task that panicked.
-fn bug(error: &tokio::task::JoinError) -> Failure {
+fn panicked(error: &tokio::task::JoinError) -> Failure {
     Failure::new(Kind::Internal, "the transfer task panicked").because(error.to_string())
 }

@@ -6,4 +6,4 @@ mod plan;
 
 pub(super) use file::{Completeness, read};
 pub(super) use omitted::{Omitted, Reason};
-pub(super) use plan::{Plan, Weight};
+pub(super) use plan::{BatchSize, Plan};

@@ -77,7 +77,7 @@ impl Omitted {
     pub(crate) fn report(&self, out: &mut Output) -> std::io::Result<Exit> {
         for (reason, keys) in &self.skipped {
             let keys: Vec<String> = keys.iter().cloned().collect();
-            out.say(&format!("skipped {}: {}", reason.text(), text::names(&keys)))?;
+            out.note(&format!("skipped {}: {}", reason.text(), text::names(&keys)))?;
         }
         Ok(if self.skipped.is_empty() { Exit::Yes } else { Exit::No })
     }

@@ -22,7 +22,7 @@ pub(crate) struct Plan {
 /// A key or field with one of its types. A field sorts directly before the fields beneath it.
 type Place = (Vec<String>, CellKind);
 /// The values at each place: a set has one for each element, other types have one under `None`.
-type Values = BTreeMap<Place, BTreeMap<Option<Bytes>, (Value, Term)>>;
+type Values = BTreeMap<Place, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Value {
@@ -34,8 +34,8 @@ enum Value {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Term {
-    Lasting,
+enum Lifetime {
+    Permanent,
     Until { unix_ms: u64 },
     Ephemeral,
 }
@@ -54,10 +54,10 @@ impl Plan {
         let mut plan = Plan { ops: Vec::new(), omitted };
         plan.remove(key, &wanted, &present, &outcome, &written);
         for ((field, _), values) in written {
-            for (value, term) in values.into_values() {
-                let ttl_ms = match term {
-                    Term::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
-                    Term::Lasting | Term::Ephemeral => None,
+            for (value, lifetime) in values.into_values() {
+                let ttl_ms = match lifetime {
+                    Lifetime::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
+                    Lifetime::Permanent | Lifetime::Ephemeral => None,
                 };
                 writes(key, value).into_iter().for_each(|op| plan.push(op, &field, ttl_ms));
             }
@@ -89,7 +89,7 @@ impl Plan {
     /// Appends an operation. Its elements join those of the previous one if both still fit a batch.
     fn push(&mut self, op: WriteOp, field: &[String], ttl_ms: Option<u64>) {
         let last = self.ops.last_mut().filter(|last| last.field == field && last.ttl_ms == ttl_ms);
-        let last = last.filter(|last| (Weight::of(&last.op) + Weight::of(&op)).fits_batch());
+        let last = last.filter(|last| (BatchSize::of(&last.op) + BatchSize::of(&op)).fits_batch());
         match (last.map(|last| &mut last.op), op) {
             (Some(WriteOp::Add { elements, .. }), WriteOp::Add { elements: more, .. })
             | (Some(WriteOp::Rm { elements, .. }), WriteOp::Rm { elements: more, .. }) => {
@@ -122,16 +122,16 @@ fn choose(
         }
     }
     let mut written = Values::new();
-    for (place, element, (value, term)) in missing {
+    for (place, element, (value, lifetime)) in missing {
         let is_too_large = match (value, outcome.get(place)) {
             // One daemon adds less than 2^64 to a counter between two resets.
             (Value::Counter(sum), _) if sum.unsigned_abs() > u64::MAX.into() => true,
             (_, Some(elements)) => *elements >= SET_ELEMENTS_MAX,
             (_, None) => outcome.len() >= MAP_FIELDS_MAX,
         };
-        match term {
-            Term::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
-            Term::Ephemeral => omitted.skip(key, Reason::Ephemeral),
+        match lifetime {
+            Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
+            Lifetime::Ephemeral => omitted.skip(key, Reason::Ephemeral),
             _ if conflicts(place, &outcome) => omitted.skip(key, Reason::Concurrent),
             _ if is_too_large => omitted.skip(key, Reason::TooLarge),
             _ => {
@@ -139,7 +139,7 @@ fn choose(
                     omitted.skip(key, Reason::Concurrent);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
-                written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *term));
+                written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *lifetime));
             }
         }
     }
@@ -175,61 +175,64 @@ fn writes(key: &str, value: Value) -> Vec<WriteOp> {
 
 /// The values of a cell. An empty set and a flag that is off have none.
 fn values(cell: &Cell) -> Values {
-    let term = |expires_unix_ms, is_ephemeral| match expires_unix_ms {
-        _ if is_ephemeral => Term::Ephemeral,
-        Some(unix_ms) => Term::Until { unix_ms },
-        None => Term::Lasting,
+    let lifetime = |expires_unix_ms, is_ephemeral| match expires_unix_ms {
+        _ if is_ephemeral => Lifetime::Ephemeral,
+        Some(unix_ms) => Lifetime::Until { unix_ms },
+        None => Lifetime::Permanent,
     };
     let mut values = Values::new();
-    let of_all =
-        if cell.expiries.is_empty() { term(cell.expires_unix_ms, cell.ephemeral) } else { Term::Lasting };
+    let of_all = if cell.expiries.is_empty() {
+        lifetime(cell.expires_unix_ms, cell.ephemeral)
+    } else {
+        Lifetime::Permanent
+    };
     flatten(&cell.content, &cell.field, of_all, &mut values);
     for expiry in &cell.expiries {
         let at_place = values.get_mut(&(expiry.field.clone(), expiry.kind));
-        if let Some((_, its_term)) = at_place.and_then(|values| values.get_mut(&expiry.element)) {
-            *its_term = term(expiry.expires_unix_ms, expiry.ephemeral);
+        if let Some((_, its_lifetime)) = at_place.and_then(|values| values.get_mut(&expiry.element)) {
+            *its_lifetime = lifetime(expiry.expires_unix_ms, expiry.ephemeral);
         }
     }
     values
 }
 
-fn flatten(content: &Content, field: &[String], term: Term, values: &mut Values) {
-    let mut insert = |element, value, term| {
-        values.entry((field.to_vec(), content.kind())).or_default().insert(element, (value, term));
+fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut Values) {
+    let mut insert = |element, value, lifetime| {
+        values.entry((field.to_vec(), content.kind())).or_default().insert(element, (value, lifetime));
     };
     match content {
         Content::Register { value, siblings } => {
             let concurrent = siblings.iter().map(|sibling| &sibling.value).filter(|other| *other != value);
-            insert(None, Value::Register(value.clone(), concurrent.cloned().collect()), term);
+            insert(None, Value::Register(value.clone(), concurrent.cloned().collect()), lifetime);
         }
-        Content::Counter { count } => insert(None, Value::Counter(count.0), Term::Lasting),
+        Content::Counter { count } => insert(None, Value::Counter(count.0), Lifetime::Permanent),
         Content::Set { elements } => {
             elements
                 .iter()
-                .for_each(|element| insert(Some(element.clone()), Value::Element(element.clone()), term));
+                .for_each(|element| insert(Some(element.clone()), Value::Element(element.clone()), lifetime));
         }
-        Content::Flag { on: true } => insert(None, Value::Flag, term),
+        Content::Flag { on: true } => insert(None, Value::Flag, lifetime),
         Content::Flag { on: false } => {}
         Content::Map { fields } => {
             for (name, content) in fields {
-                flatten(content, &[field, std::slice::from_ref(name)].concat(), term, values);
+                flatten(content, &[field, std::slice::from_ref(name)].concat(), lifetime, values);
             }
         }
         Content::Conflict { contents } => {
-            contents.iter().for_each(|content| flatten(content, field, term, values))
+            contents.iter().for_each(|content| flatten(content, field, lifetime, values))
         }
     }
 }
 
 /// The approximate size of operations in a request.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Weight {
+pub(crate) struct BatchSize {
     /// Each element of a set counts.
     writes: usize,
     bytes: usize,
 }
 
-impl Weight {
+impl BatchSize {
     /// Writes in one batch. A request takes four times as many, which leaves capacity for the deletions of existing
     /// values.
     pub(crate) const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
@@ -244,7 +247,7 @@ impl Weight {
             }
             _ => (1, 0),
         };
-        Weight { writes, bytes: op.key().len() + bytes }
+        BatchSize { writes, bytes: op.key().len() + bytes }
     }
 
     pub(crate) fn fits_batch(self) -> bool {
@@ -252,10 +255,10 @@ impl Weight {
     }
 }
 
-impl Add for Weight {
-    type Output = Weight;
-    fn add(self, other: Weight) -> Weight {
-        Weight { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
+impl Add for BatchSize {
+    type Output = BatchSize;
+    fn add(self, other: BatchSize) -> BatchSize {
+        BatchSize { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
     }
 }
 
@@ -292,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_are_still_there_are_neither_written_nor_skipped() {
+    fn unchanged_values_are_neither_written_nor_skipped() {
         let (ops, omitted) = plan(hosts(&["ephemeral", "lasting"]), Some(hosts(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
         assert_eq!(ops, json!([of("rm", "new"), of("add", "lasting")]));
@@ -306,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn of_concurrent_values_and_types_the_first_is_written_and_the_key_is_named() {
+    fn only_the_first_concurrent_value_is_written_and_the_key_is_reported() {
         let sibling = |value| json!({"value": value, "origin": "ada", "at_unix_ms": 1});
         let register = json!({"kind": "register", "value": "a", "siblings": [sibling("a"), sibling("b")]});
         let map = json!({"kind": "map", "fields": {"f": {"kind": "flag", "on": true}}});
@@ -320,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn content_that_only_several_daemons_can_write_is_written_up_to_the_limit() {
+    fn oversized_content_is_written_up_to_the_limit() {
         let elements: Vec<String> = (0..=SET_ELEMENTS_MAX).map(|n| n.to_string()).collect();
         let flag = |n: usize| (n.to_string(), json!({"kind": "flag", "on": true}));
         let fields: serde_json::Map<_, _> = (0..=MAP_FIELDS_MAX).map(flag).collect();
@@ -331,8 +334,8 @@ mod tests {
         ] {
             let (ops, omitted) = plan(wanted, None);
             let ops: Vec<Operation> = serde_json::from_value(ops).unwrap();
-            assert!(ops.iter().all(|op| Weight::of(&op.op).fits_batch()));
-            assert_eq!(ops.iter().map(|op| Weight::of(&op.op).writes).sum::<usize>(), writes);
+            assert!(ops.iter().all(|op| BatchSize::of(&op.op).fits_batch()));
+            assert_eq!(ops.iter().map(|op| BatchSize::of(&op.op).writes).sum::<usize>(), writes);
             assert_eq!(omitted["skipped"], json!({"too_large": ["k"]}));
         }
     }

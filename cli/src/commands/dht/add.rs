@@ -1,7 +1,7 @@
 use super::common::{Expires, expires};
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::invocation::quoted;
 use crate::render::{text, time};
 use crate::{input, progress};
@@ -32,7 +32,7 @@ pub(super) struct AddArgs {
 }
 
 impl AddArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         if self.file == Path::new("-") {
             input::prompt(&mut context.out);
@@ -54,9 +54,9 @@ impl AddArgs {
         context.out.line(&added.hash.to_string())?;
         let until = added
             .expires_unix_ms
-            .map_or_else(|| "kept for ever".into(), |at| format!("kept until {}", time::moment(at)));
+            .map_or_else(|| "kept for ever".into(), |at| format!("kept until {}", time::timestamp(at)));
         let name = self.file.to_string_lossy();
-        context.out.say(&format!(
+        context.out.note(&format!(
             "{}: {} in {} after {} · {until}",
             if name == "-" { "standard input".into() } else { printable(&name) },
             human::size(added.bytes),
@@ -65,7 +65,7 @@ impl AddArgs {
         ))?;
         if context.out.is_terminal() {
             let file = self.file.file_name().filter(|file| *file != "-").unwrap_or("FILE".as_ref());
-            context.out.say(&format!(
+            context.out.note(&format!(
                 "To fetch it on another member: chinwag dht cat {} -O {}",
                 added.hash,
                 printable(&quoted(file))

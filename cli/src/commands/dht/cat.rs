@@ -2,7 +2,7 @@ mod destination;
 
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::progress;
 use crate::render::output::Output;
 use crate::render::text;
@@ -45,7 +45,7 @@ pub(super) struct CatArgs {
 }
 
 impl CatArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let Some(path) = self.output.as_deref().filter(|path| *path != Path::new("-")) else {
             if context.out.is_json() {
@@ -61,23 +61,23 @@ impl CatArgs {
         let written = self.to_file(&client, path, &bar).await;
         drop(bar);
         let Some(got) = written? else {
-            context.out.say(&format!("interrupted; {} is unchanged", printable(&path.to_string_lossy())))?;
+            context.out.note(&format!("interrupted; {} is unchanged", printable(&path.to_string_lossy())))?;
             return Ok(Exit::Interrupted);
         };
         context.out.json(&got)?;
         let (len, took) = (human::size(got.bytes), human::duration_ms(got.took_ms));
-        context.out.say(&format!("{}: {len} after {took}", printable(&path.to_string_lossy())))?;
+        context.out.note(&format!("{}: {len} after {took}", printable(&path.to_string_lossy())))?;
         Ok(Exit::Yes)
     }
 
-    async fn to_output(&self, client: &Client, out: &mut Output) -> Result<Exit, End> {
+    async fn to_output(&self, client: &Client, out: &mut Output) -> Result<Exit, Abort> {
         let escaper = (out.is_terminal() && !self.raw).then(Escaper::default);
-        let mut data = Data { out, escaper, error: None };
+        let mut data = OutputWriter { out, escaper, error: None };
         let fetched = self.fetch(client, &mut data, |_, _| {}).await;
         let ends_within_character =
             fetched.is_ok() && data.escaper.is_some_and(|escaper| !escaper.rest.is_empty());
         match data.error {
-            Some(io::ErrorKind::BrokenPipe) => Err(End::ReaderGone),
+            Some(io::ErrorKind::BrokenPipe) => Err(Abort::BrokenPipe),
             error if error == Some(io::ErrorKind::InvalidData) || ends_within_character => {
                 let failure =
                     Failure::new(Kind::BadRequest, "the file is not text, and the output is a terminal");
@@ -143,7 +143,7 @@ impl Escaper {
 }
 
 /// Standard output as an [`AsyncWrite`].
-struct Data<'a> {
+struct OutputWriter<'a> {
     out: &'a mut Output,
     /// `None` if the exact bytes are written.
     escaper: Option<Escaper>,
@@ -151,7 +151,7 @@ struct Data<'a> {
     error: Option<io::ErrorKind>,
 }
 
-impl AsyncWrite for Data<'_> {
+impl AsyncWrite for OutputWriter<'_> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         _: &mut TaskContext<'_>,

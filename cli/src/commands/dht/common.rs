@@ -1,31 +1,32 @@
 //! Flags and output that the DHT's commands share.
 
 use super::trace;
-use crate::commands::write::or_try;
+use crate::commands::write::with_key_hint;
 use crate::context::Context;
 use crate::duration;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::{text, time};
 use chinwag_api::{DhtWritten, Exit, Failure, human};
 use std::time::Duration;
 
 /// Prints the outcome of a write.
-pub(super) fn written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit, End> {
+pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit, Abort> {
     if context.out.json(reply)? {
         return Ok(Exit::Yes);
     }
-    let until = reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::moment(at)));
+    let until =
+        reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
     let (owners, took) = (text::count(reply.owners, "owner"), human::duration_ms(reply.took_ms));
     context.out.line(&format!("{what} · on {} of {owners} after {took}{until}", reply.holders))?;
     for line in trace::lines(&reply.trace) {
-        context.out.say(&line)?;
+        context.out.note(&line)?;
     }
     Ok(Exit::Yes)
 }
 
 /// Adds a search as a hint to a missing key.
-pub(super) fn or_find(failure: Failure, key: &str) -> Failure {
-    or_try(failure, &format!("chinwag dht find {key} --trace"))
+pub(super) fn with_find_hint(failure: Failure, key: &str) -> Failure {
+    with_key_hint(failure, &format!("chinwag dht find {key} --trace"))
 }
 
 /// The ttl of a record; `None` if it never expires.
@@ -42,9 +43,7 @@ impl Expires {
 pub(super) fn expires(text: &str) -> Result<Expires, String> {
     match text {
         "never" => Ok(Expires(None)),
-        life => {
-            duration::record_life(life).map(|life| Expires(Some(life))).map_err(|e| format!("{e}, or never"))
-        }
+        ttl => duration::record_ttl(ttl).map(|ttl| Expires(Some(ttl))).map_err(|e| format!("{e}, or never")),
     }
 }
 

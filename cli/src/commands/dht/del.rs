@@ -1,8 +1,8 @@
-use super::common::{or_find, written};
+use super::common::{print_written, with_find_hint};
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
-use crate::render::value::shown;
+use crate::exit::Abort;
+use crate::render::value::quoted_value;
 use chinwag_api::{Bytes, DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -24,15 +24,15 @@ pub(super) struct DelArgs {
 }
 
 impl DelArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let key = printable(&self.key).into_owned();
         let (op, what) = match self.element.as_deref().map(Bytes::from) {
-            Some(value) => (DhtOp::Rm { value: value.clone() }, format!("{key} - {}", shown(&value))),
+            Some(value) => (DhtOp::Rm { value: value.clone() }, format!("{key} - {}", quoted_value(&value))),
             None => (DhtOp::Del {}, format!("{key} deleted")),
         };
         let timeout_ms = self.timeout.map(to_ms);
         let request = DhtWrite { quorum: self.w, timeout_ms, ..DhtWrite::new(self.key.clone(), op) };
-        let reply = context.client()?.dht_write(&request).await.map_err(|e| or_find(e, &self.key))?;
-        written(context, &what, &reply)
+        let reply = context.client()?.dht_write(&request).await.map_err(|e| with_find_hint(e, &self.key))?;
+        print_written(context, &what, &reply)
     }
 }

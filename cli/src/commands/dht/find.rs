@@ -1,7 +1,7 @@
 use super::trace;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind, human};
@@ -46,7 +46,7 @@ fn target(text: &str) -> Result<Target<'_>, Failure> {
 }
 
 impl FindArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let target = target(&self.target)?;
         let timeout_ms = self.timeout.map(to_ms);
         let client = context.client()?;
@@ -64,7 +64,7 @@ impl FindArgs {
             context.out.line(&summary(&self.target, &found))?;
         }
         if !found.unasked.is_empty() {
-            context.out.say(&printable(&Failure::inconclusive(&self.target, &found.unasked).message))?;
+            context.out.note(&printable(&Failure::inconclusive(&self.target, &found.unasked).message))?;
             return Ok(Exit::Inconclusive);
         }
         Ok(if found.holders > 0 { Exit::Yes } else { Exit::No })
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_a_hash_and_all_else_a_key() {
+    fn a_target_of_64_hex_digits_is_a_hash_and_any_other_a_key() {
         let digits = "ab".repeat(32);
         let hash = BlobHash::from_bytes([0xab; 32]);
         assert_eq!(target(&digits), Ok(Target::Blob(hash)));

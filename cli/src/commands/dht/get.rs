@@ -1,9 +1,9 @@
-use super::common::or_find;
+use super::common::with_find_hint;
 use super::trace;
 use crate::commands::get::print;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::{Content, DhtCellQuery, Exit};
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) struct GetArgs {
 }
 
 impl GetArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let query = DhtCellQuery {
             quorum: self.r,
@@ -40,10 +40,10 @@ impl GetArgs {
             trace: self.trace,
             timeout_ms: self.timeout.map(to_ms),
         };
-        let cell = client.dht_cell(&self.key, &query).await.map_err(|e| or_find(e, &self.key))?;
+        let cell = client.dht_cell(&self.key, &query).await.map_err(|e| with_find_hint(e, &self.key))?;
         if !context.out.json(&cell)? {
             for line in trace::lines(&cell.trace) {
-                context.out.say(&line)?;
+                context.out.note(&line)?;
             }
             print(context, "dht get", &self.key, &[], &cell.content, self.siblings, self.raw)?;
         }

@@ -1,6 +1,6 @@
 use crate::context::Context;
-use crate::exit::End;
-use crate::render::text::{self, Side};
+use crate::exit::Abort;
+use crate::render::text::{self, Align};
 use crate::render::time;
 use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit, human};
 use chinwag_base::key::printable;
@@ -18,17 +18,17 @@ pub(super) struct LsArgs {
     limit: u32,
 }
 
-const COLUMNS: [(&str, Side); 6] = [
-    ("KIND", Side::Left),
-    ("SIZE", Side::Right),
-    ("RANK", Side::Right),
-    ("UNTIL", Side::Left),
-    ("PUT BY", Side::Left),
-    ("RECORD", Side::Left),
+const COLUMNS: [(&str, Align); 6] = [
+    ("KIND", Align::Left),
+    ("SIZE", Align::Right),
+    ("RANK", Align::Right),
+    ("UNTIL", Align::Left),
+    ("PUT BY", Align::Left),
+    ("RECORD", Align::Left),
 ];
 
 impl LsArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let mut query = DhtRecordsQuery { prefix: self.prefix, limit: None, after: None };
         let mut all = DhtRecords { records: Vec::new(), next: None, unasked: Vec::new() };
@@ -54,7 +54,7 @@ impl LsArgs {
         let rows: Vec<Vec<String>> = all.records.iter().map(row).collect();
         context.out.table(&COLUMNS, &rows, |_| None)?;
         if all.next.is_some() {
-            context.out.say(&format!(
+            context.out.note(&format!(
                 "There are more than {} records; --limit N shows more.",
                 text::thousands(self.limit.into())
             ))?;
@@ -63,7 +63,7 @@ impl LsArgs {
             let names = text::list(&all.unasked);
             context
                 .out
-                .say(&format!("{} could not be asked, and may hold other records.", printable(&names)))?;
+                .note(&format!("{} could not be asked, and may hold other records.", printable(&names)))?;
         }
         Ok(exit)
     }
@@ -76,7 +76,7 @@ fn row(row: &DhtRow) -> Vec<String> {
         human::size(row.bytes),
         row.rank.map_or_else(|| "stray".into(), |rank| rank.to_string()),
         match row.expires_unix_ms {
-            Some(expires) => time::moment(expires),
+            Some(expires) => time::timestamp(expires),
             None if row.kind == DhtKind::Tombstone => "-".into(),
             None => "for ever".into(),
         },

@@ -11,7 +11,7 @@ mod put;
 mod trace;
 
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use chinwag_api::Exit;
 
 /// Put, get and find large or many records, and files of any size
@@ -37,7 +37,7 @@ enum DhtCommand {
 }
 
 impl DhtArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         match self.command {
             DhtCommand::Put(args) => args.run(context).await,
             DhtCommand::Get(args) => args.run(context).await,

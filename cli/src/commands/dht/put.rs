@@ -1,9 +1,9 @@
-use super::common::{Expires, expires, written};
+use super::common::{Expires, expires, print_written};
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::input;
-use crate::render::value::shown;
+use crate::render::value::quoted_value;
 use chinwag_api::{DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 use std::time::Duration;
@@ -36,10 +36,10 @@ pub(super) struct PutArgs {
 }
 
 impl PutArgs {
-    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, End> {
+    pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let value = input::value(&self.value, &mut context.out)?;
         let sign = if self.element { "+" } else { "=" };
-        let what = format!("{} {sign} {}", printable(&self.key), shown(&value));
+        let what = format!("{} {sign} {}", printable(&self.key), quoted_value(&value));
         let op = if self.element { DhtOp::Add { value } } else { DhtOp::Set { value } };
         let request = DhtWrite {
             expires_ms: self.expires.ms(),
@@ -49,6 +49,6 @@ impl PutArgs {
             ..DhtWrite::new(self.key, op)
         };
         let reply = context.client()?.dht_write(&request).await?;
-        written(context, &what, &reply)
+        print_written(context, &what, &reply)
     }
 }

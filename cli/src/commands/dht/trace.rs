@@ -1,18 +1,18 @@
 //! The members that a request asked, each with a bar of the time that it took.
 
-use crate::render::text::{self, Side, UNKNOWN};
+use crate::render::text::{self, Align, UNKNOWN};
 use chinwag_api::{DhtAsked, human};
 use chinwag_base::key::printable;
 
 /// Columns of the time line.
 const WIDTH: usize = 32;
 
-const COLUMNS: [(&str, Side); 5] = [
-    ("RANK", Side::Right),
-    ("NAME", Side::Left),
-    ("RTT", Side::Right),
-    ("ASKED, ANSWERED", Side::Left),
-    ("VERDICT", Side::Left),
+const COLUMNS: [(&str, Align); 5] = [
+    ("RANK", Align::Right),
+    ("NAME", Align::Left),
+    ("RTT", Align::Right),
+    ("ASKED, ANSWERED", Align::Left),
+    ("VERDICT", Align::Left),
 ];
 
 /// A table with its heading; empty if no member was asked.
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn no_time_breaks_the_bar() {
+    fn extreme_times_still_draw_a_bar() {
         for (after, took) in [(0, Some(0)), (u64::MAX, Some(u64::MAX)), (u64::MAX, None), (0, None)] {
             let row = &lines(&[asked(0, after, took, DhtVerdict::Holds)])[1];
             assert!(row.contains('├'), "{row}");

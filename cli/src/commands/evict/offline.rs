@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::duration;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::{EvictRequest, Exit, Failure, Kind, Member, human};
 use chinwag_base::key::printable;
@@ -13,13 +13,13 @@ pub(super) async fn evict(
     offline_for: Duration,
     yes: bool,
     dry_run: bool,
-) -> Result<Exit, End> {
+) -> Result<Exit, Abort> {
     let client = context.client()?;
     let members = client.members().await?.members;
     let is_due = |member: &&Member| member.offline_ms.is_some_and(|ms| ms >= duration::to_ms(offline_for));
     let due: Vec<&Member> = members.iter().filter(is_due).collect();
     if due.is_empty() {
-        context.out.say(&format!("no member has been offline for {}", human::duration(offline_for)))?;
+        context.out.note(&format!("no member has been offline for {}", human::duration(offline_for)))?;
         return Ok(Exit::Yes);
     }
     if !members.iter().any(|member| !member.is_self && member.offline_ms.is_none()) {
@@ -30,10 +30,10 @@ pub(super) async fn evict(
     }
     for member in &due {
         let time = human::duration_ms(member.offline_ms.unwrap_or_default() as f64);
-        context.out.say(&format!("{} has been offline for {time}", printable(&member.name)))?;
+        context.out.note(&format!("{} has been offline for {time}", printable(&member.name)))?;
     }
     if !yes && !dry_run {
-        if !context.can_ask() {
+        if !context.is_interactive() {
             let failure = Failure::new(Kind::Refused, "nothing was done: an eviction can't be undone");
             return Err(failure.hint("repeat the command with --yes").into());
         }

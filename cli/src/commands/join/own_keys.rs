@@ -8,7 +8,7 @@ use crate::commands::backup::Reason;
 use crate::commands::export;
 use crate::commands::import::{Existing, Import};
 use crate::context::Context;
-use crate::exit::End;
+use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Failure, Kind, Status};
@@ -28,7 +28,7 @@ pub(super) struct OwnKeys {
 
 /// The outcome for the daemon's own keys.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Settled {
+pub(super) struct MergeOutcome {
     /// The number of keys that the overlay now has with the same value.
     brought: u64,
     /// The keys that stay in the file.
@@ -37,16 +37,16 @@ pub(super) struct Settled {
     #[serde(skip_serializing_if = "Option::is_none")]
     saved_to: Option<PathBuf>,
     #[serde(skip)]
-    why: Why,
+    why: LeftReason,
 }
 
 /// The reason why keys stay in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Why {
+enum LeftReason {
     #[default]
-    AsAsked,
+    Requested,
     OtherValues,
-    NotInStep,
+    NotInSync,
 }
 
 impl OwnKeys {
@@ -57,10 +57,10 @@ impl OwnKeys {
         status: &Status,
         is_merged: Option<bool>,
         overlay: &str,
-    ) -> Result<Self, End> {
+    ) -> Result<Self, Abort> {
         let is_merged = match is_merged {
             Some(is_merged) => is_merged,
-            None => ask(context, &names(&all(client).await?), overlay)?,
+            None => confirm_merge(context, &names(&all(client).await?), overlay)?,
         };
         // After the answer: other clients write while the question waits.
         let cells = all(client).await?;
@@ -76,11 +76,15 @@ impl OwnKeys {
     }
 
     /// Imports the keys if they are to be merged, and leaves the others in the file.
-    pub(super) async fn settle(self, client: &Client, is_in_step: bool) -> Result<Settled, Failure> {
-        if !self.is_merged || !is_in_step {
-            let why = if self.is_merged { Why::NotInStep } else { Why::AsAsked };
+    pub(super) async fn merge_or_leave(
+        self,
+        client: &Client,
+        is_in_sync: bool,
+    ) -> Result<MergeOutcome, Failure> {
+        if !self.is_merged || !is_in_sync {
+            let why = if self.is_merged { LeftReason::NotInSync } else { LeftReason::Requested };
             let left_behind = names(&self.cells);
-            return Ok(Settled { brought: 0, left_behind, saved_to: Some(self.file), why });
+            return Ok(MergeOutcome { brought: 0, left_behind, saved_to: Some(self.file), why });
         }
         let saved = |failure: Failure| self.named_in(failure);
         let mut import = Import::new(client.clone(), Existing::Skip, Default::default());
@@ -90,7 +94,7 @@ impl OwnKeys {
                 Ok(theirs) if theirs.content == mine.content => same += 1,
                 Ok(_) => differ.push(mine.clone()),
                 Err(failure) if failure.kind == Kind::NoSuchKey => {
-                    import.take(number, mine).await.map_err(saved)?;
+                    import.add_line(number, mine).await.map_err(saved)?;
                 }
                 Err(failure) => return Err(saved(failure)),
             }
@@ -109,14 +113,19 @@ impl OwnKeys {
         if differ.is_empty() {
             // A file that stays does no harm.
             let _ = fs::remove_file(&self.file);
-            return Ok(Settled { brought, ..Settled::default() });
+            return Ok(MergeOutcome { brought, ..MergeOutcome::default() });
         }
         write(&self.file, &differ)?;
-        Ok(Settled { brought, left_behind: names(&differ), saved_to: Some(self.file), why: Why::OtherValues })
+        Ok(MergeOutcome {
+            brought,
+            left_behind: names(&differ),
+            saved_to: Some(self.file),
+            why: LeftReason::OtherValues,
+        })
     }
 }
 
-impl Settled {
+impl MergeOutcome {
     pub(super) fn summary(&self, overlay: &OverlayName) -> String {
         let brought = match self.brought {
             0 => String::new(),
@@ -125,13 +134,13 @@ impl Settled {
         let Some(file) = &self.saved_to else { return brought.trim_end().to_owned() };
         let (keys, file) = (text::names(&self.left_behind), file.display());
         match self.why {
-            Why::AsAsked => {
+            LeftReason::Requested => {
                 format!("{brought}Left behind: {keys}\n  to bring them later: chinwag import {file}")
             }
-            Why::OtherValues => format!(
+            LeftReason::OtherValues => format!(
                 "{brought}Left behind, because {overlay} has other values: {keys}\n  to replace those of all members: chinwag import --existing overwrite {file}"
             ),
-            Why::NotInStep => format!(
+            LeftReason::NotInSync => format!(
                 "{brought}Left behind, because the state of {overlay} has not arrived yet: {keys}\n  once `chinwag status` shows it in step: chinwag import --existing skip {file}"
             ),
         }
@@ -139,7 +148,7 @@ impl Settled {
 }
 
 /// Asks whether to merge the keys; an error without a terminal.
-fn ask(context: &mut Context, keys: &[String], overlay: &str) -> Result<bool, End> {
+fn confirm_merge(context: &mut Context, keys: &[String], overlay: &str) -> Result<bool, Abort> {
     let count = text::count(keys.len() as u64, "key");
     if context.out.is_json() || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         return Err(Failure::new(
@@ -151,15 +160,15 @@ fn ask(context: &mut Context, keys: &[String], overlay: &str) -> Result<bool, En
         .hint("--leave-keys, to join without them")
         .into());
     }
-    context.out.prose(&format!("This daemon holds {count} of its own: {}", text::names(keys)))?;
-    context.out.prose(&format!("Bring them into {overlay}? Otherwise they stay in a file. [y/N]"))?;
+    context.out.message(&format!("This daemon holds {count} of its own: {}", text::names(keys)))?;
+    context.out.message(&format!("Bring them into {overlay}? Otherwise they stay in a file. [y/N]"))?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 /// All cells of a daemon. For few keys: they are held in memory.
-async fn all(client: &Client) -> Result<Vec<Cell>, End> {
+async fn all(client: &Client) -> Result<Vec<Cell>, Abort> {
     let mut all = Vec::new();
     let take = |cells| {
         all.extend(cells);
@@ -192,7 +201,7 @@ fn write(file: &Path, cells: &[Cell]) -> Result<(), Failure> {
 mod tests {
     use super::*;
     use chinwag_api::Content;
-    use chinwag_fake::{Fake, Says};
+    use chinwag_fake::{Fake, FakeResponse};
     use std::sync::atomic::{AtomicBool, Ordering};
 
     fn register(key: &str, value: &str) -> Cell {
@@ -207,17 +216,17 @@ mod tests {
             // The other member's write comes just before the import's.
             "POST" => {
                 is_written.store(true, Ordering::Relaxed);
-                Says::no(&Failure::new(Kind::ConditionFailed, "it exists").at(0))
+                FakeResponse::error(&Failure::new(Kind::ConditionFailed, "it exists").at(0))
             }
-            _ if is_written.load(Ordering::Relaxed) => Says::yes(&register("lunch", "pizza")),
-            _ => Says::no(&Failure::new(Kind::NoSuchKey, "no such key")),
+            _ if is_written.load(Ordering::Relaxed) => FakeResponse::ok(&register("lunch", "pizza")),
+            _ => FakeResponse::error(&Failure::new(Kind::NoSuchKey, "no such key")),
         });
         let file = dir.path().join("before-join.jsonl");
         let cells = vec![register("lunch", "salad")];
         write(&file, &cells).unwrap();
         let own = OwnKeys { file: file.clone(), cells: cells.clone(), is_merged: true };
-        let settled = own.settle(&Client::new(fake.socket()), true).await.unwrap();
-        assert_eq!((settled.brought, settled.left_behind), (0, vec!["lunch".to_owned()]));
+        let outcome = own.merge_or_leave(&Client::new(fake.socket()), true).await.unwrap();
+        assert_eq!((outcome.brought, outcome.left_behind), (0, vec!["lunch".to_owned()]));
         assert_eq!(fs::read_to_string(&file).unwrap(), encode(&cells));
     }
 }

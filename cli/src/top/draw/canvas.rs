@@ -78,15 +78,15 @@ pub(crate) const FAINT: Style = Style::new().add_modifier(Modifier::DIM);
 pub(crate) const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 
 /// A frame under construction.
-pub(crate) struct Pen<'a> {
+pub(crate) struct Canvas<'a> {
     buffer: &'a mut Buffer,
     area: Rect,
     pub(crate) palette: Palette,
 }
 
-impl<'a> Pen<'a> {
+impl<'a> Canvas<'a> {
     pub(crate) fn new(buffer: &'a mut Buffer, area: Rect, palette: Palette) -> Self {
-        Pen { buffer, area, palette }
+        Canvas { buffer, area, palette }
     }
 
     pub(crate) fn width(&self) -> usize {
@@ -153,15 +153,15 @@ pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
 const SENTENCE_LINES_MAX: usize = 4;
 
 /// The sentence and the line below it, from line `y`. Returns the first free line.
-pub(super) fn sentence(pen: &mut Pen<'_>, y: usize, heading: &str, line: &str) -> usize {
-    let width = pen.width();
+pub(super) fn sentence(canvas: &mut Canvas<'_>, y: usize, heading: &str, line: &str) -> usize {
+    let width = canvas.width();
     let heading = wrap(heading, width).into_iter().map(|text| Line::styled(text, BOLD));
     let line = wrap(line, width).into_iter().map(|text| Line::styled(text, FAINT));
     let lines: Vec<Line<'_>> =
         heading.take(SENTENCE_LINES_MAX).chain(line.take(SENTENCE_LINES_MAX)).collect();
     let end = y + lines.len();
     for (n, line) in lines.into_iter().enumerate() {
-        pen.put(0, y + n, width, line);
+        canvas.put(0, y + n, width, line);
     }
     end
 }

@@ -1,8 +1,8 @@
 //! The other screens: the evidence about a member, the keys, the connectivity, and the help.
 
-use super::canvas::{BOLD, FAINT, Pen, cut, sentence};
+use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use super::overview;
-use crate::render::evidence::{conclusion, evidence_words};
+use crate::render::evidence::{conclusion, describe_evidence};
 use crate::render::text::{count, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
@@ -14,21 +14,21 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
 
 /// Draws the answer of the daemon, or why there is none yet.
-fn answer<'m>(pen: &mut Pen<'_>, model: &'m Model, y: usize, asked: &str) -> Option<&'m Detail> {
+fn answer<'m>(canvas: &mut Canvas<'_>, model: &'m Model, y: usize, asked: &str) -> Option<&'m Detail> {
     match &model.detail {
         Some(Ok(detail)) => return Some(detail),
         Some(Err(failure)) => {
             let why = failure.because.first().map(|why| printable(why).into_owned()).unwrap_or_default();
-            sentence(pen, y, &cut(&printable(&failure.message), 400), &cut(&why, 400));
+            sentence(canvas, y, &cut(&printable(&failure.message), 400), &cut(&why, 400));
         }
-        None => drop(sentence(pen, y, asked, "")),
+        None => drop(sentence(canvas, y, asked, "")),
     }
     None
 }
 
 /// The state of a member, its strip, and the evidence, the latest first.
-pub(super) fn why(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
-    let Some(Detail::Why(explained)) = answer(pen, model, first, "Asking for the evidence…") else {
+pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
+    let Some(Detail::Evidence(explained)) = answer(canvas, model, first, "Asking for the evidence…") else {
         return;
     };
     let Explained { member, evidence, .. } = &**explained;
@@ -45,23 +45,23 @@ pub(super) fn why(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
         .strip_prefix(heading.trim_end_matches('.'))
         .unwrap_or(&rest)
         .trim_start_matches([',', '.', ';', ' ']);
-    let y = sentence(pen, first, &heading, &cut(&capitalised(rest), 400)) + 1;
+    let y = sentence(canvas, first, &heading, &cut(&capitalised(rest), 400)) + 1;
     if y >= last {
         return;
     }
-    overview::strip(pen, y, model, model.timeline.row(&member.id));
-    let width = pen.width();
+    overview::strip(canvas, y, model, model.timeline.row(&member.id));
+    let width = canvas.width();
     for (clue, y) in evidence.iter().rev().zip(y + 2..last) {
         let at = model.clock(model.end().saturating_sub(clue.last_ms / 1_000), "%H:%M:%S");
         let times =
             if clue.times > 1 { format!("{} times", thousands(clue.times.into())) } else { String::new() };
         let style = match &clue.what {
-            ClueKind::Accused { state: MemberState::Suspect, .. } => pen.palette.word(MarkKind::Suspect),
-            ClueKind::Accused { .. } | ClueKind::GivenUp { .. } => pen.palette.word(MarkKind::Down),
+            ClueKind::Accused { state: MemberState::Suspect, .. } => canvas.palette.word(MarkKind::Suspect),
+            ClueKind::Accused { .. } | ClueKind::GivenUp { .. } => canvas.palette.word(MarkKind::Down),
             _ => Style::new(),
         };
-        let text = vec![Span::styled(evidence_words(&clue.what), style)];
-        overview::item(pen, (0, width), y, &at, text, times);
+        let text = vec![Span::styled(describe_evidence(&clue.what), style)];
+        overview::item(canvas, (0, width), y, &at, text, times);
     }
 }
 
@@ -72,26 +72,26 @@ fn capitalised(text: &str) -> String {
 
 /// All keys, those with several values first; or one key with its values, and the command that replaces them.
 pub(super) fn keys(
-    pen: &mut Pen<'_>,
+    canvas: &mut Canvas<'_>,
     model: &Model,
-    chosen: usize,
+    selected: usize,
     is_open: bool,
     first: usize,
     last: usize,
 ) {
-    let Some(Detail::Keys(cells)) = answer(pen, model, first, "Asking for the keys…") else { return };
+    let Some(Detail::Keys(cells)) = answer(canvas, model, first, "Asking for the keys…") else { return };
     let mut cells: Vec<&Cell> = cells
         .cells
         .iter()
         .filter(|cell| model.filter.is_empty() || cell.key.contains(&model.filter))
         .collect();
-    cells.sort_by_key(|cell| !is_divided(&cell.content));
-    let chosen = chosen.min(cells.len().saturating_sub(1));
-    if let Some(cell) = cells.get(chosen).filter(|_| is_open) {
-        return key(pen, model, cell, first, last);
+    cells.sort_by_key(|cell| !has_conflict(&cell.content));
+    let selected = selected.min(cells.len().saturating_sub(1));
+    if let Some(cell) = cells.get(selected).filter(|_| is_open) {
+        return key(canvas, model, cell, first, last);
     }
     let divided: Vec<String> =
-        cells.iter().filter(|cell| is_divided(&cell.content)).map(|cell| short(&cell.key)).collect();
+        cells.iter().filter(|cell| has_conflict(&cell.content)).map(|cell| short(&cell.key)).collect();
     let heading = match divided.len() {
         0 => format!("{}.", count(cells.len() as u64, "key")),
         1 => format!("{} has several values.", divided[0]),
@@ -99,21 +99,21 @@ pub(super) fn keys(
         n => format!("{n} keys have several values."),
     };
     let line = if divided.is_empty() { "" } else { "They were written concurrently, and all are kept." };
-    let y = sentence(pen, first, &heading, line) + 1;
+    let y = sentence(canvas, first, &heading, line) + 1;
     let shown = last.saturating_sub(y);
-    let from = (chosen + 1).saturating_sub(shown);
+    let from = (selected + 1).saturating_sub(shown);
     let widest = cells.iter().map(|cell| Span::raw(short(&cell.key)).width()).max().unwrap_or_default();
-    let (width, name) = (pen.width(), widest.min(pen.width() / 2));
+    let (width, name) = (canvas.width(), widest.min(canvas.width() / 2));
     for ((n, cell), y) in cells.iter().enumerate().skip(from).zip(y..last) {
-        let style = if n == chosen { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
-        pen.put(0, y, name, Span::styled(cut(&short(&cell.key), name), style));
-        let room = width.saturating_sub(name + 2);
-        pen.put(name + 2, y, room, Span::styled(cut(&summary(&cell.content), room), FAINT));
+        let style = if n == selected { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
+        canvas.put(0, y, name, Span::styled(cut(&short(&cell.key), name), style));
+        let available = width.saturating_sub(name + 2);
+        canvas.put(name + 2, y, available, Span::styled(cut(&summary(&cell.content), available), FAINT));
     }
 }
 
 /// Whether there are concurrent values, or types.
-fn is_divided(content: &Content) -> bool {
+fn has_conflict(content: &Content) -> bool {
     match content {
         Content::Register { siblings, .. } => siblings.len() > 1,
         Content::Conflict { .. } => true,
@@ -121,8 +121,8 @@ fn is_divided(content: &Content) -> bool {
     }
 }
 
-fn key(pen: &mut Pen<'_>, model: &Model, cell: &Cell, first: usize, last: usize) {
-    let (name, width) = (short(&cell.key), pen.width());
+fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: usize) {
+    let (name, width) = (short(&cell.key), canvas.width());
     let line = match &cell.content {
         Content::Register { siblings, .. } if siblings.len() > 1 => {
             format!("{} concurrent values. To replace them: chinwag set {name} VALUE", siblings.len())
@@ -130,13 +130,13 @@ fn key(pen: &mut Pen<'_>, model: &Model, cell: &Cell, first: usize, last: usize)
         Content::Conflict { .. } => "Several types were written concurrently. chinwag get says more.".into(),
         content => format!("A {}.", content.kind()),
     };
-    let mut y = sentence(pen, first, &name, &line) + 1;
+    let mut y = sentence(canvas, first, &name, &line) + 1;
     if let Content::Register { siblings, .. } = &cell.content {
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
             let value = cut(&sibling.value.to_string(), width);
             overview::item(
-                pen,
+                canvas,
                 (0, width),
                 y,
                 &at,
@@ -146,24 +146,24 @@ fn key(pen: &mut Pen<'_>, model: &Model, cell: &Cell, first: usize, last: usize)
             y += 1;
         }
     } else if y < last {
-        pen.put(0, y, width, cut(&summary(&cell.content), width));
+        canvas.put(0, y, width, cut(&summary(&cell.content), width));
     }
 }
 
 /// The connectivity as a matrix: a row is the receiver, a column the sender.
-pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
+pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let asked = "Calling all members…";
-    let Some(Detail::Reach(reach)) = answer(pen, model, first, asked) else { return };
+    let Some(Detail::Reach(reach)) = answer(canvas, model, first, asked) else { return };
     let Reach { answers, missing, down, after_ms } = reach;
     let has_answered = |id| answers.iter().any(|answer| answer.id == id);
-    let is_deaf =
+    let cannot_reach =
         |by: usize, to: usize| answers[by].unheard.iter().any(|unheard| unheard.id == answers[to].id);
     let mut pairs = Vec::new();
     for (n, answer) in answers.iter().enumerate() {
         for unheard in answer.unheard.iter().filter(|unheard| has_answered(unheard.id)) {
             let other = answers.iter().position(|a| a.id == unheard.id).unwrap_or_default();
             // One that both report is one pair.
-            if n < other || !is_deaf(other, n) {
+            if n < other || !cannot_reach(other, n) {
                 pairs.push([short(&answer.name), short(&unheard.name)]);
             }
         }
@@ -191,22 +191,22 @@ pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize)
     if !down.is_empty() {
         line += &format!(" Not called, because offline: {}.", names(down));
     }
-    let y = sentence(pen, first, &heading, &line) + 1;
+    let y = sentence(canvas, first, &heading, &line) + 1;
     let name =
         answers.iter().map(|a| Span::raw(short(&a.name)).width()).max().unwrap_or_default().clamp(6, 16);
-    let columns = pen.width().saturating_sub(name) / 8;
+    let columns = canvas.width().saturating_sub(name) / 8;
     for (n, to) in answers.iter().enumerate().take(columns) {
-        pen.put(name + 2 + 8 * n, y, 6, Span::styled(cut(&short(&to.name), 6), FAINT));
+        canvas.put(name + 2 + 8 * n, y, 6, Span::styled(cut(&short(&to.name), 6), FAINT));
     }
     for ((by, answer), y) in answers.iter().enumerate().zip(y + 1..last) {
-        pen.put(0, y, name, Span::styled(cut(&short(&answer.name), name), BOLD));
+        canvas.put(0, y, name, Span::styled(cut(&short(&answer.name), name), BOLD));
         for to in (0..answers.len().min(columns)).filter(|to| *to != by) {
             let x = name + 2 + 8 * to;
-            match is_deaf(by, to) {
-                true => pen.put(x + 2, y, 4, Span::styled("no", pen.palette.word(MarkKind::Down))),
+            match cannot_reach(by, to) {
+                true => canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(MarkKind::Down))),
                 false => {
-                    let strip = pen.palette.strip([MarkKind::InSync; 6]);
-                    pen.put(x, y, 6, strip);
+                    let strip = canvas.palette.strip([MarkKind::InSync; 6]);
+                    canvas.put(x, y, 6, strip);
                 }
             }
         }
@@ -214,7 +214,7 @@ pub(super) fn reach(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize)
 }
 
 /// The key bindings, and the legend of the strip.
-pub(super) fn help(pen: &mut Pen<'_>, first: usize, last: usize) {
+pub(super) fn help(canvas: &mut Canvas<'_>, first: usize, last: usize) {
     const KEYS: [(&str, &str); 11] = [
         ("↑ ↓", "choose a member or a key"),
         ("⏎", "why a member is in its state; what a key holds"),
@@ -230,14 +230,14 @@ pub(super) fn help(pen: &mut Pen<'_>, first: usize, last: usize) {
     ];
     let mut y = first;
     for (key, text) in KEYS.into_iter().take(last.saturating_sub(y)) {
-        pen.put(0, y, 5, Span::styled(key, BOLD));
-        pen.put(6, y, pen.width(), text);
+        canvas.put(0, y, 5, Span::styled(key, BOLD));
+        canvas.put(6, y, canvas.width(), text);
         y += 1;
     }
     for kind in MarkKind::ALL.into_iter().rev().take(last.saturating_sub(y)) {
-        let strip = pen.palette.strip([kind; 4]);
-        pen.put(0, y, 5, strip);
-        pen.put(6, y, pen.width(), kind.name());
+        let strip = canvas.palette.strip([kind; 4]);
+        canvas.put(0, y, 5, strip);
+        canvas.put(6, y, canvas.width(), kind.name());
         y += 1;
     }
 }

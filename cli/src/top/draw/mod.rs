@@ -6,7 +6,7 @@ mod overview;
 
 use super::model::{Model, Screen, short};
 pub(crate) use canvas::Palette;
-use canvas::{BOLD, FAINT, Pen};
+use canvas::{BOLD, Canvas, FAINT};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
@@ -16,23 +16,25 @@ const LOW: usize = 8;
 
 /// Draws the screen. The return value is the seconds that one column of the strip covers.
 pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect, buffer: &mut Buffer) -> u64 {
-    let mut pen = Pen::new(buffer, area, palette);
-    let is_low = pen.height() < LOW;
-    let first = if is_low { 0 } else { bar(&mut pen, model) };
-    let last = if is_low || !with_keys { pen.height() } else { keys(&mut pen, model) };
+    let mut canvas = Canvas::new(buffer, area, palette);
+    let is_low = canvas.height() < LOW;
+    let first = if is_low { 0 } else { bar(&mut canvas, model) };
+    let last = if is_low || !with_keys { canvas.height() } else { keys(&mut canvas, model) };
     match &model.screen {
-        Screen::Now => return overview::draw(&mut pen, model, first, last),
-        Screen::Why(_) => details::why(&mut pen, model, first, last),
-        Screen::Keys { chosen, is_open } => details::keys(&mut pen, model, *chosen, *is_open, first, last),
-        Screen::Reach => details::reach(&mut pen, model, first, last),
-        Screen::Help => details::help(&mut pen, first, last),
+        Screen::Overview => return overview::draw(&mut canvas, model, first, last),
+        Screen::Evidence(_) => details::evidence(&mut canvas, model, first, last),
+        Screen::Keys { selected, is_open } => {
+            details::keys(&mut canvas, model, *selected, *is_open, first, last)
+        }
+        Screen::Reach => details::reach(&mut canvas, model, first, last),
+        Screen::Help => details::help(&mut canvas, first, last),
     }
     model.column_s
 }
 
 /// The overlay, the observer, the traffic and the time. Returns the first free line.
-fn bar(pen: &mut Pen<'_>, model: &Model) -> usize {
-    let width = pen.width();
+fn bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
+    let width = canvas.width();
     let name = short(&model.status.name);
     let overlay =
         model.status.overlay.as_ref().map_or("no overlay".to_owned(), |o| short(&o.name.to_string()));
@@ -42,34 +44,34 @@ fn bar(pen: &mut Pen<'_>, model: &Model) -> usize {
     let paused = if model.is_paused { "paused  " } else { "" };
     let traffic = if width < 70 || model.past().is_some() { String::new() } else { traffic };
     let right = format!("{paused}{traffic}{}", model.time());
-    let room = width.saturating_sub(right.len() + 2);
-    pen.put(
+    let available = width.saturating_sub(right.len() + 2);
+    canvas.put(
         0,
         0,
-        room,
+        available,
         vec![Span::styled(overlay, BOLD), Span::styled(format!("  as {name} sees it"), FAINT)],
     );
-    pen.put_right(0, 0, width, Span::styled(right, FAINT));
+    canvas.put_right(0, 0, width, Span::styled(right, FAINT));
     2
 }
 
 /// The keys that do something here, in the last line. Returns the end of the free lines.
-fn keys(pen: &mut Pen<'_>, model: &Model) -> usize {
-    let last = pen.height() - 1;
+fn keys(canvas: &mut Canvas<'_>, model: &Model) -> usize {
+    let last = canvas.height() - 1;
     let text = match &model.screen {
         _ if model.is_typing => format!("filter: {}_   ⏎ keep  esc clear", model.filter),
-        Screen::Now if !model.filter.is_empty() => {
+        Screen::Overview if !model.filter.is_empty() => {
             format!("filter: {}   esc clear  ? help  q quit", model.filter)
         }
-        Screen::Now if model.at.is_some() => "←→ time  esc now  ? help  q quit".into(),
-        Screen::Now if pen.width() >= 78 => {
+        Screen::Overview if model.at.is_some() => "←→ time  esc now  ? help  q quit".into(),
+        Screen::Overview if canvas.width() >= 78 => {
             "↑↓ choose  ⏎ why  k keys  r reach  ←→ time  s sort  p pause  ? help  q quit".into()
         }
-        Screen::Now => "⏎ why  k keys  r reach  ? help  q quit".into(),
+        Screen::Overview => "⏎ why  k keys  r reach  ? help  q quit".into(),
         Screen::Keys { is_open: false, .. } => "↑↓ choose  ⏎ open  esc back  q quit".into(),
         Screen::Reach => "r again  esc back  q quit".into(),
         _ => "esc back  q quit".into(),
     };
-    pen.put(0, last, pen.width(), Span::styled(text, FAINT));
+    canvas.put(0, last, canvas.width(), Span::styled(text, FAINT));
     last - 1
 }

@@ -1,8 +1,8 @@
 //! The first screen: the summary, a row for each member, the incidents, and the latest writes.
 
-use super::canvas::{BOLD, FAINT, Pen, cut, sentence};
+use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use crate::render::text::{UNKNOWN, count, list, thousands};
-use crate::render::value::{place, what};
+use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, Row, short};
 use crate::top::timeline::{Incident, SPAN_S};
 use chinwag_api::{LatestWrite, What, human};
@@ -107,50 +107,50 @@ impl Scale {
 }
 
 /// Draws from line `first` to before line `last`. Where lines are few, the lists go first and the sentence last.
-pub(super) fn draw(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) -> u64 {
-    let verdict = model.verdict();
-    let y = sentence(pen, first, &verdict.heading, &verdict.line);
-    let (rows, calm) = model.rows();
-    let all = rows.len() + usize::from(!calm.is_empty());
+pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) -> u64 {
+    let summary = model.summary();
+    let y = sentence(canvas, first, &summary.heading, &summary.line);
+    let (rows, healthy) = model.rows();
+    let all = rows.len() + usize::from(!healthy.is_empty());
     let left = last.saturating_sub(y);
     let has_heading = left > 3;
     // A blank line, the heading and the axis.
-    let room = if has_heading { left - 3 } else { left };
+    let available = if has_heading { left - 3 } else { left };
     let y = if has_heading { y + 1 } else { y };
     let width = rows.iter().map(|row| row.name.chars().count() + 2 * usize::from(row.member.is_self)).max();
-    let columns = Columns::new(pen.width(), width.unwrap_or_default());
+    let columns = Columns::new(canvas.width(), width.unwrap_or_default());
     let long = Scale::new(SPAN_S, columns.long, model.end());
     let minute = Scale::new(60, columns.short, model.end());
 
     // The chosen member stays in sight.
-    let chosen = rows.iter().position(|row| Some(row.member.id) == model.chosen).unwrap_or_default();
-    let shown = all.min(room);
-    let from = (chosen + 1).saturating_sub(shown);
-    let mut y = if has_heading { heading(pen, y, model, &columns, (from, shown, all)) } else { y };
+    let selected = rows.iter().position(|row| Some(row.member.id) == model.selected).unwrap_or_default();
+    let shown = all.min(available);
+    let from = (selected + 1).saturating_sub(shown);
+    let mut y = if has_heading { heading(canvas, y, model, &columns, (from, shown, all)) } else { y };
     for row in rows.iter().skip(from).take(shown) {
-        member(pen, y, model, &columns, row, [long, minute]);
+        member(canvas, y, model, &columns, row, [long, minute]);
         y += 1;
     }
-    if !calm.is_empty() && from + shown >= all && shown > 0 {
-        let recorded: Vec<Option<usize>> = calm.iter().map(|row| row.recorded).collect();
-        pen.put(0, y, columns.name, count(calm.len() as u64, "other"));
+    if !healthy.is_empty() && from + shown >= all && shown > 0 {
+        let recorded: Vec<Option<usize>> = healthy.iter().map(|row| row.recorded).collect();
+        canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
         let strips = [(columns.long_x(), long, columns.long), (columns.short_x(), minute, columns.short)];
         for (x, scale, width) in strips.into_iter().filter(|(_, _, width)| *width > 0) {
-            let strip = pen.palette.strip(scale.marks(model, &recorded));
-            pen.put(x, y, width, strip);
+            let strip = canvas.palette.strip(scale.marks(model, &recorded));
+            canvas.put(x, y, width, strip);
         }
-        pen.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
+        canvas.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
         y += 1;
     }
     if has_heading {
-        axis(pen, y, model, &columns, long);
-        lists(pen, model, y + 2, last);
+        axis(canvas, y, model, &columns, long);
+        lists(canvas, model, y + 2, last);
     }
     long.step
 }
 
 fn heading(
-    pen: &mut Pen<'_>,
+    canvas: &mut Canvas<'_>,
     y: usize,
     model: &Model,
     columns: &Columns,
@@ -158,7 +158,7 @@ fn heading(
 ) -> usize {
     let mut put = |x: usize, width: usize, text: &str| {
         if width > 0 {
-            pen.put(x, y, width, Span::styled(text.to_owned(), FAINT));
+            canvas.put(x, y, width, Span::styled(text.to_owned(), FAINT));
         }
     };
     let members = if shown < all { format!("{}-{}/{all}", from + 1, from + shown) } else { "MEMBER".into() };
@@ -171,32 +171,39 @@ fn heading(
         return y + 1;
     }
     if columns.heard > 0 {
-        pen.put_right(columns.heard_x(), y, columns.heard, Span::styled("HEARD", FAINT));
+        canvas.put_right(columns.heard_x(), y, columns.heard, Span::styled("HEARD", FAINT));
     }
     if columns.more > 0 {
         let x = columns.heard_x() + columns.heard;
-        pen.put_right(x, y, 8, Span::styled("RTT", FAINT));
-        pen.put_right(x + 8, y, 6, Span::styled("φ", FAINT));
+        canvas.put_right(x, y, 8, Span::styled("RTT", FAINT));
+        canvas.put_right(x + 8, y, 6, Span::styled("φ", FAINT));
     }
     y + 1
 }
 
-fn member(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, row: &Row<'_>, scales: [Scale; 2]) {
-    let is_chosen = Some(row.member.id) == model.chosen;
-    let style = if is_chosen { BOLD.add_modifier(Modifier::REVERSED) } else { BOLD };
+fn member(
+    canvas: &mut Canvas<'_>,
+    y: usize,
+    model: &Model,
+    columns: &Columns,
+    row: &Row<'_>,
+    scales: [Scale; 2],
+) {
+    let is_selected = Some(row.member.id) == model.selected;
+    let style = if is_selected { BOLD.add_modifier(Modifier::REVERSED) } else { BOLD };
     let star = if row.member.is_self { " *" } else { "" };
     let name = cut(&row.name, columns.name.saturating_sub(star.len()));
-    pen.put(0, y, columns.name, vec![Span::styled(name, style), Span::raw(star)]);
+    canvas.put(0, y, columns.name, vec![Span::styled(name, style), Span::raw(star)]);
     let strips = [(columns.long_x(), columns.long), (columns.short_x(), columns.short)];
     for ((x, width), scale) in strips.into_iter().zip(scales) {
         if width > 0 {
-            let strip = pen.palette.strip(scale.marks(model, &[row.recorded]));
-            pen.put(x, y, width, strip);
+            let strip = canvas.palette.strip(scale.marks(model, &[row.recorded]));
+            canvas.put(x, y, width, strip);
         }
     }
     if columns.state > 0 {
-        let text = Span::styled(state(model, row), pen.palette.word(row.mark.kind()));
-        pen.put(columns.state_x(), y, STATE, text);
+        let text = Span::styled(state(model, row), canvas.palette.word(row.mark.kind()));
+        canvas.put(columns.state_x(), y, STATE, text);
     }
     // These are measured now, so they say nothing of the past.
     if row.member.is_self || model.past().is_some() {
@@ -204,14 +211,14 @@ fn member(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, row: &R
     }
     let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), human::duration_ms);
     if columns.heard > 0 {
-        pen.put_right(columns.heard_x(), y, columns.heard, time(row.member.heard_ms.map(|ms| ms as f64)));
+        canvas.put_right(columns.heard_x(), y, columns.heard, time(row.member.heard_ms.map(|ms| ms as f64)));
     }
     if columns.more > 0 {
         let x = columns.heard_x() + columns.heard;
         let answers = !matches!(row.mark.kind(), MarkKind::Down | MarkKind::Suspect | MarkKind::Stopped);
-        pen.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
+        canvas.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
         let phi = row.member.phi.map_or(UNKNOWN.into(), |phi| format!("{phi:.1}"));
-        pen.put_right(x + 8, y, 6, phi);
+        canvas.put_right(x + 8, y, 6, phi);
     }
 }
 
@@ -232,7 +239,7 @@ fn state(model: &Model, row: &Row<'_>) -> String {
 }
 
 /// The times below the strips, and the second that is shown.
-fn axis(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, long: Scale) {
+fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: Scale) {
     let now = if model.is_lost() { model.clock(model.end(), "%H:%M") } else { "now".into() };
     let begin = model.clock(long.first() * long.step, "%H:%M");
     let mark = model.at.and_then(|at| Some((long.column(at)?, at)));
@@ -246,34 +253,34 @@ fn axis(pen: &mut Pen<'_>, y: usize, model: &Model, columns: &Columns, long: Sca
             } else {
                 (column.saturating_sub(time.len()), format!("{time}▲"))
             };
-            pen.put(columns.long_x() + x, y, columns.long, Span::styled(text, BOLD));
+            canvas.put(columns.long_x() + x, y, columns.long, Span::styled(text, BOLD));
         }
         None => {
-            pen.put(columns.long_x(), y, columns.long, Span::styled(begin, FAINT));
+            canvas.put(columns.long_x(), y, columns.long, Span::styled(begin, FAINT));
             if columns.long > 9 {
-                pen.put_right(columns.long_x(), y, columns.long, Span::styled(now.clone(), FAINT));
+                canvas.put_right(columns.long_x(), y, columns.long, Span::styled(now.clone(), FAINT));
             }
         }
     }
     if columns.short > 0 {
-        pen.put(columns.short_x(), y, columns.short, Span::styled("-60 s", FAINT));
-        pen.put_right(columns.short_x(), y, columns.short, Span::styled(now, FAINT));
+        canvas.put(columns.short_x(), y, columns.short, Span::styled("-60 s", FAINT));
+        canvas.put_right(columns.short_x(), y, columns.short, Span::styled(now, FAINT));
     }
 }
 
-fn lists(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
+fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     // Don't draw a heading without rows.
     if last < first + 2 {
         return;
     }
-    let (width, rows) = (pen.width(), last - first - 1);
+    let (width, rows) = (canvas.width(), last - first - 1);
     let is_wide = width >= WIDE;
     let half = if is_wide { (width - 4) / 2 } else { width };
-    pen.put(0, first, half, Span::styled("WHAT HAPPENED", FAINT));
+    canvas.put(0, first, half, Span::styled("WHAT HAPPENED", FAINT));
     let end = model.past().unwrap_or_else(|| model.end());
     let incidents = model.timeline.incidents(end);
     if incidents.is_empty() {
-        pen.put(0, first + 1, half, Span::styled("nothing in the last 15 minutes", FAINT));
+        canvas.put(0, first + 1, half, Span::styled("nothing in the last 15 minutes", FAINT));
     }
     for (n, incident) in incidents.iter().take(rows).enumerate() {
         let until = incident.until.unwrap_or(end + 1);
@@ -281,26 +288,26 @@ fn lists(pen: &mut Pen<'_>, model: &Model, first: usize, last: usize) {
             seconds @ 0..60 => format!("{seconds} s"),
             seconds => human::duration_ms(seconds as f64 * 1_000.0),
         };
-        let style = if incident.until.is_none() { pen.palette.word(incident.kind) } else { Style::new() };
-        let text = Span::styled(happened(model, incident), style);
-        item(pen, (0, half), first + 1 + n, &model.clock(incident.from, "%H:%M:%S"), vec![text], lasted);
+        let style = if incident.until.is_none() { canvas.palette.word(incident.kind) } else { Style::new() };
+        let text = Span::styled(describe_incident(model, incident), style);
+        item(canvas, (0, half), first + 1 + n, &model.clock(incident.from, "%H:%M:%S"), vec![text], lasted);
     }
     if !is_wide {
         return;
     }
     let x = half + 4;
-    pen.put(x, first, half, Span::styled("LATEST WRITES", FAINT));
+    canvas.put(x, first, half, Span::styled("LATEST WRITES", FAINT));
     // Of the present all are shown: a new write is younger than the last second of the history.
     let writes = model.writes.iter().filter(|write| model.at.is_none_or(|at| write.at_unix_ms / 1_000 <= at));
     for (n, write) in writes.take(rows).enumerate() {
         let at = model.clock(write.at_unix_ms / 1_000, "%H:%M:%S");
-        item(pen, (x, width - x), first + 1 + n, &at, change(write), spread(write));
+        item(canvas, (x, width - x), first + 1 + n, &at, change(write), replication(write));
     }
 }
 
 /// A time, a text, and a value at the right edge. The text is cut where they meet.
 pub(super) fn item(
-    pen: &mut Pen<'_>,
+    canvas: &mut Canvas<'_>,
     (x, width): (usize, usize),
     y: usize,
     at: &str,
@@ -309,20 +316,20 @@ pub(super) fn item(
 ) {
     let value = Span::styled(value, FAINT);
     let end = value.width() + GAP;
-    pen.put(x, y, width, Span::styled(at.to_owned(), FAINT));
+    canvas.put(x, y, width, Span::styled(at.to_owned(), FAINT));
     let x_text = at.len() + GAP;
-    let room = width.saturating_sub(x_text + end);
+    let available = width.saturating_sub(x_text + end);
     let line = Line::from(text);
-    let is_cut = line.width() > room;
-    pen.put(x + x_text, y, room, line);
-    if is_cut && room > 0 {
-        pen.put(x + x_text + room - 1, y, 1, "…");
+    let is_cut = line.width() > available;
+    canvas.put(x + x_text, y, available, line);
+    if is_cut && available > 0 {
+        canvas.put(x + x_text + available - 1, y, 1, "…");
     }
-    pen.put_right(x, y, width, value);
+    canvas.put_right(x, y, width, value);
 }
 
 /// `attic, pi and vps were down`.
-fn happened(model: &Model, incident: &Incident) -> String {
+fn describe_incident(model: &Model, incident: &Incident) -> String {
     let names: Vec<String> = incident.names.iter().map(|name| short(name)).collect();
     let who = if names.len() <= 3 { list(&names) } else { count(names.len() as u64, "member") };
     let are = match (incident.until.is_some(), names.len()) {
@@ -344,11 +351,11 @@ fn happened(model: &Model, incident: &Incident) -> String {
 
 /// `visits + 4 by pi`.
 fn change(write: &LatestWrite) -> Vec<Span<'static>> {
-    let key = short(&place(&write.key, &write.field));
+    let key = short(&key_path(&write.key, &write.field));
     let value = match &write.what {
-        What::Set { .. } | What::Merge { .. } => format!(" = {}", what(&write.what)),
-        What::Add { .. } => format!(" gains {}", what(&write.what)),
-        What::Rm { .. } => format!(" loses {}", what(&write.what)),
+        What::Set { .. } | What::Merge { .. } => format!(" = {}", change_value(&write.what)),
+        What::Add { .. } => format!(" gains {}", change_value(&write.what)),
+        What::Rm { .. } => format!(" loses {}", change_value(&write.what)),
         What::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),
         What::Incr { by, .. } => format!(" + {}", by.0),
         What::Enable {} => " on".into(),
@@ -360,7 +367,7 @@ fn change(write: &LatestWrite) -> Vec<Span<'static>> {
 }
 
 /// The number of members that have a write, or the one that lacks it.
-fn spread(write: &LatestWrite) -> String {
+fn replication(write: &LatestWrite) -> String {
     match (&write.lacked_by[..], write.after_ms) {
         (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),
         ([], None) => format!("on {} of {}", thousands(write.on), thousands(write.of)),
@@ -370,9 +377,9 @@ fn spread(write: &LatestWrite) -> String {
 }
 
 /// Draws one member's strip at the full width.
-pub(super) fn strip(pen: &mut Pen<'_>, y: usize, model: &Model, recorded: Option<usize>) {
-    let scale = Scale::new(SPAN_S, pen.width().min(SPAN_S as usize), model.end());
+pub(super) fn strip(canvas: &mut Canvas<'_>, y: usize, model: &Model, recorded: Option<usize>) {
+    let scale = Scale::new(SPAN_S, canvas.width().min(SPAN_S as usize), model.end());
     let marks = if recorded.is_some() { scale.marks(model, &[recorded]) } else { vec![Mark::BLANK.kind()] };
-    let strip = pen.palette.strip(marks);
-    pen.put(0, y, pen.width(), strip);
+    let strip = canvas.palette.strip(marks);
+    canvas.put(0, y, canvas.width(), strip);
 }

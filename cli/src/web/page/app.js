@@ -4,14 +4,14 @@ import { History } from "./history.js";
 import { keys } from "./keys.js";
 import { member } from "./member.js";
 import { lab } from "./lab.js";
-import { now } from "./now.js";
+import { now } from "./overview.js";
 import { reach } from "./reach.js";
-import { ask, MEMBERS_MS, NoAnswer, takeToken } from "./server.js";
+import { request, MEMBERS_TIMEOUT_MS, FetchError, takeToken } from "./server.js";
 import { brief } from "./text.js";
 import { opening } from "./view.js";
 
 /** The polling interval. */
-const EVERY_MS = 1000;
+const POLL_MS = 1000;
 /** The back-off after the first, the second and every further failure. */
 const RETRY_MS = [1000, 2000, 5000];
 
@@ -86,7 +86,7 @@ const page = {
     if (calls.has(name)) return;
     calls.add(name);
     const { observer } = this;
-    const { replies } = await read({ [name]: path }, MEMBERS_MS);
+    const { replies } = await read({ [name]: path }, MEMBERS_TIMEOUT_MS);
     calls.delete(name);
     if (observer === this.observer) Object.assign(this.replies, replies);
     draw();
@@ -97,7 +97,7 @@ const page = {
   /** Asks the lab for an action, and shows what follows from it. */
   async act(path, body = {}) {
     const failed = () => ({ kind: "gone", message: "The lab does not answer." });
-    const reply = await ask(`/lab/${path}`, { body, timeout: MEMBERS_MS }).catch(failed);
+    const reply = await request(`/lab/${path}`, { body, timeout: MEMBERS_TIMEOUT_MS }).catch(failed);
     this.refusal = reply.kind ? reply.message : null;
     if (reply.members) this.replies.lab = { path: "/lab", reply, at: Date.now() };
     refresh();
@@ -122,7 +122,7 @@ async function read(paths, timeout) {
   const as = page.observer && `as=${encodeURIComponent(page.observer)}`;
   const one = async ([name, path]) => {
     const query = as && name !== "lab" ? `${path.includes("?") ? "&" : "?"}${as}` : "";
-    return [name, { path, reply: await ask(path + query, { timeout }), at: Date.now() }];
+    return [name, { path, reply: await request(path + query, { timeout }), at: Date.now() }];
   };
   const results = await Promise.allSettled(Object.entries(paths).map(one));
   const replies = Object.fromEntries(results.filter((result) => result.value).map((result) => result.value));
@@ -140,7 +140,7 @@ async function refresh() {
   const mine = ++turn;
   const began = performance.now();
   const { reads } = route().screen;
-  let wait = EVERY_MS;
+  let wait = POLL_MS;
   try {
     const { replies, error } = await read({ status: "/v1/status", ...reads(page) });
     // Another screen or another observer was chosen in the meantime.
@@ -148,7 +148,7 @@ async function refresh() {
     if (replies.lab) page.replies.lab = replies.lab;
     if (error) throw error;
     const refused = [replies.status, replies.history].find((each) => each?.reply.kind);
-    if (refused) throw new NoAnswer("daemon", refused.reply.message);
+    if (refused) throw new FetchError("daemon", refused.reply.message);
     if (replies.history) page.history = History.next(page.history, replies.history.reply, replies.status.reply.id);
     page.answered = Date.now();
     if (replies.status.reply.digest !== page.replies.status?.reply.digest) page.changed = page.answered;
@@ -157,9 +157,9 @@ async function refresh() {
     page.failure = null;
     // The first replies can require another request.
     const isWhole = ([name, path]) => name === "history" || page.replies[name]?.path === path;
-    wait = Object.entries(reads(page)).every(isWhole) ? EVERY_MS - (performance.now() - began) : 0;
+    wait = Object.entries(reads(page)).every(isWhole) ? POLL_MS - (performance.now() - began) : 0;
   } catch (error) {
-    if (!(error instanceof NoAnswer)) reportError(error);
+    if (!(error instanceof FetchError)) reportError(error);
     wait = RETRY_MS[Math.min(failures++, RETRY_MS.length - 1)];
     page.failure = error.failure ?? "daemon";
     page.reason = error.message;
@@ -249,7 +249,7 @@ document.querySelector(".skip").onclick = (event) => {
 };
 document.addEventListener("visibilitychange", refresh);
 // The strip moves on while there is no answer.
-setInterval(() => page.failure && page.history && !document.hidden && draw(), EVERY_MS);
+setInterval(() => page.failure && page.history && !document.hidden && draw(), POLL_MS);
 
 takeToken();
 findLab();

@@ -90,7 +90,7 @@ function remove(node) {
 }
 
 /** Text of another member: its direction does not affect the text around it. */
-export const theirs = (text, attributes) => h("bdi", attributes, text);
+export const isolated = (text, attributes) => h("bdi", attributes, text);
 
 /** A sentence with commands between backticks. */
 export const rich = (text) => text.split("`").map((part, n) => (n % 2 ? h("code", part) : part));

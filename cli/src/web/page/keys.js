@@ -1,7 +1,7 @@
 // The screen Keys: what each key holds, concurrent values side by side, and how the last write travelled.
-import { h, rich, theirs, time } from "./draw.js";
+import { h, rich, isolated, time } from "./draw.js";
 import { brief, clock, count, duration, thousands, value } from "./text.js";
-import { command, titled } from "./view.js";
+import { command, screenHead } from "./view.js";
 
 /** Without a change the keys are read this often, because leases expire. */
 const READ_MS = 10_000;
@@ -12,12 +12,12 @@ const PARTS_MAX = 200;
 /** A value of more characters does not fit in the heading. */
 const SHORT = 40;
 
-const isSplit = (cell) => cell.siblings?.length > 1;
+const hasSiblings = (cell) => cell.siblings?.length > 1;
 
 /** A cell's content in a few words. */
 const SUMMARY = {
   register: (cell) =>
-    isSplit(cell) ? `${cell.siblings.length === 2 ? "two" : cell.siblings.length} values` : brief(value(cell), 200),
+    hasSiblings(cell) ? `${cell.siblings.length === 2 ? "two" : cell.siblings.length} values` : brief(value(cell), 200),
   counter: (cell) => thousands(cell.count),
   set: (cell) => count(cell.elements.length, "element"),
   flag: () => "on",
@@ -49,31 +49,31 @@ const cellPath = (key) => `/v1/cells?siblings&limit=1&prefix=${encodeURIComponen
 
 /** The chosen key, or the one that needs attention, or the first. On a small screen the list has the page to itself. */
 function choose(page, cells) {
-  if (page.argument == null) return innerWidth <= 900 ? null : (cells.find(isSplit) ?? cells[0] ?? null);
+  if (page.argument == null) return innerWidth <= 900 ? null : (cells.find(hasSiblings) ?? cells[0] ?? null);
   const alone = page.reply("cell", cellPath(page.argument))?.cells ?? [];
   return [...cells, ...alone].find((cell) => cell.key === page.argument) ?? null;
 }
 
 function heading(page, cell, cells, total) {
-  const key = (name) => theirs(brief(name));
+  const key = (name) => isolated(brief(name));
   if (page.argument != null) {
     if (!cell) return [key(page.argument), " holds nothing."];
-    if (cell.kind === "register" && !isSplit(cell)) {
+    if (cell.kind === "register" && !hasSiblings(cell)) {
       const text = value(cell);
       if (text.length > SHORT) return [key(cell.key), ` holds ${count(text.length, "character")}.`];
-      return [key(cell.key), " is ", theirs(text)];
+      return [key(cell.key), " is ", isolated(text)];
     }
     const verb = ["counter", "flag"].includes(cell.kind) ? "is" : "has";
     return [key(cell.key), ` ${verb} ${summary(cell)}.`];
   }
-  const split = cells.filter(isSplit);
+  const split = cells.filter(hasSiblings);
   if (split.length === 1) return [key(split[0].key), ` has ${summary(split[0])}.`];
   if (split.length) return `${split.length} keys have several values.`;
   return total ? `${count(total, "key")}.` : "No keys yet.";
 }
 
 function line(page, cell, cells, total) {
-  if (cell ? isSplit(cell) : page.argument == null && cells.some(isSplit))
+  if (cell ? hasSiblings(cell) : page.argument == null && cells.some(hasSiblings))
     return "They were written at the same time, and neither replaces the other. The next write replaces them all.";
   if (page.argument == null)
     return total ? `As ${page.reply("status").name} has them.` : `Type \`${command(page, "set greeting hello")}\`.`;
@@ -99,32 +99,32 @@ function content(cell) {
   switch (cell.kind) {
     case "register": {
       const all = cell.siblings ?? [];
-      if (!isSplit(cell) && value(cell).length <= SHORT) return null;
+      if (!hasSiblings(cell) && value(cell).length <= SHORT) return null;
       const shown = (n) => (all.length > 1 && n === 0 ? " · shown to readers" : "");
       const card = (sibling, n) =>
         h(
           "div",
-          h("p.big", theirs(value(sibling))),
+          h("p.big", isolated(value(sibling))),
           h("p.by", `${sibling.origin}, `, time(sibling.at_unix_ms), shown(n)),
         );
       return box(all.map(card));
     }
     case "set": {
       const more = cell.elements.length - PARTS_MAX;
-      const chips = cell.elements.slice(0, PARTS_MAX).map((element) => h("li", theirs(value(element))));
+      const chips = cell.elements.slice(0, PARTS_MAX).map((element) => h("li", isolated(value(element))));
       return box(h("div", h("ul.chips", chips), more > 0 && h("p.by", `and ${count(more, "more element")}`)));
     }
     case "map": {
       const fields = leaves(cell.fields);
       const more = fields.length - PARTS_MAX;
-      const field = ([name, inside]) => [h("dt", h("code", theirs(name))), h("dd", theirs(summary(inside)))];
+      const field = ([name, inside]) => [h("dt", h("code", isolated(name))), h("dd", isolated(summary(inside)))];
       return [
         h("dl", fields.slice(0, PARTS_MAX).map(field)),
         more > 0 && h("p.note.muted", `and ${count(more, "more field")}`),
       ];
     }
     case "conflict":
-      return box(cell.contents.map((inside) => h("div", h("p.big", theirs(summary(inside))), h("p.by", inside.kind))));
+      return box(cell.contents.map((inside) => h("div", h("p.big", isolated(summary(inside))), h("p.by", inside.kind))));
     default:
       return null;
   }
@@ -158,7 +158,7 @@ function trace(page, cell) {
 }
 
 /** A bar for each member: thin while the write travelled, thick until it was durable. */
-function travel(known) {
+function traceTable(known) {
   if (!known) return h("p.muted.list", "Asking all members…");
   const { reply } = known;
   if (reply.kind)
@@ -208,8 +208,8 @@ function picker(page, cells, cell, isPartial) {
       h(
         "a",
         { href: `#/keys/${encodeURIComponent(each.key)}`, "aria-current": each === cell && "true" },
-        h("code", theirs(each.key)),
-        h("span", { class: `v ${isSplit(each) ? "is-suspect" : ""}` }, theirs(summary(each))),
+        h("code", isolated(each.key)),
+        h("span", { class: `v ${hasSiblings(each) ? "is-suspect" : ""}` }, isolated(summary(each))),
       ),
     );
   return h(
@@ -248,11 +248,11 @@ export const keys = {
     const cell = choose(page, reply.cells);
     const total = page.reply("status").keys;
     const isChosen = page.argument != null;
-    const argument = cell && isSplit(cell) && shell(cell.key);
+    const argument = cell && hasSiblings(cell) && shell(cell.key);
     const known = cell && trace(page, cell);
     return [
       isChosen && h("a.back.narrow", { href: "#/keys" }, "← Keys"),
-      titled(page, heading(page, cell, reply.cells, total), line(page, cell, reply.cells, total)),
+      screenHead(page, heading(page, cell, reply.cells, total), line(page, cell, reply.cells, total)),
       h(
         "div",
         { class: `keys ${isChosen ? "one" : ""}` },
@@ -260,14 +260,14 @@ export const keys = {
         cell &&
           h(
             "article",
-            h("h2.name", h("code", theirs(cell.key))),
-            content(cell) ?? (!isChosen && h("div.value", h("div", h("p.big", theirs(summary(cell)))))),
+            h("h2.name", h("code", isolated(cell.key))),
+            content(cell) ?? (!isChosen && h("div.value", h("div", h("p.big", isolated(summary(cell)))))),
             argument &&
-              h("p.muted.note", "To settle it: ", h("code", theirs(command(page, `set ${argument} VALUE`)))),
+              h("p.muted.note", "To settle it: ", h("code", isolated(command(page, `set ${argument} VALUE`)))),
             h(
               "section.block",
               h("h2", "How the last write travelled", known && h("span.aside", `asked at ${clock(known.at)}`)),
-              travel(known),
+              traceTable(known),
             ),
           ),
       ),

@@ -1,7 +1,7 @@
 // The screen Lab: buttons that break and heal what the strip shows. They follow what a process does, while the strip
 // shows what the observer believes of it.
 import { h, head } from "./draw.js";
-import { lists, reads } from "./now.js";
+import { lists, reads } from "./overview.js";
 import { strip } from "./strip.js";
 import { opening, overview } from "./view.js";
 

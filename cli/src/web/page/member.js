@@ -1,12 +1,12 @@
 // The screen of one member: its state, the evidence for it, and the writes that it lacks.
-import { h, theirs, time } from "./draw.js";
+import { h, isolated, time } from "./draw.js";
 import { History, stateOf } from "./history.js";
-import { axis, frame, skyline, inWords } from "./strip.js";
+import { axis, frame, bars, faultsAsText } from "./strip.js";
 import { brief, clock, count, duration, list } from "./text.js";
-import { markNow, titled } from "./view.js";
+import { healthNow, screenHead } from "./view.js";
 
 /** Entries of the two lists. */
-const [CLUES, KEYS] = [12, 10];
+const [EVIDENCE_MAX, KEYS] = [12, 10];
 /** Findings about the same ping arrive within this time. */
 const TOGETHER_MS = 2000;
 const back = { href: "#/", words: "Members" };
@@ -21,7 +21,7 @@ const FOUND = {
   silent: "got no answer from it",
   refused: "found that nothing listens at its address",
 };
-const CLUE = {
+const EVIDENCE = {
   unanswered: ({ rto_ms }) => `did not answer a ping within ${duration(rto_ms)}`,
   broken: () => "the connection broke",
   not_reached: ({ why }) => NOT_REACHED[why] ?? "could not be dialled",
@@ -40,51 +40,51 @@ const CLUE = {
 };
 
 /** Evidence, newest first. The results of several indirect probes of one ping are merged. */
-function evidence(clues, asked, until) {
+function evidence(entries, asked, until) {
   const out = [];
-  for (const clue of clues.toReversed()) {
-    const at = asked - clue.last_ms;
+  for (const entry of entries.toReversed()) {
+    const at = asked - entry.last_ms;
     if (at >= until) continue;
-    const isSame = (other) => other.found && other.found === clue.found && Math.abs(other.at - at) < TOGETHER_MS;
-    const same = clue.what === "found" && out.slice(-4).find(isSame);
-    if (!same) out.push({ ...clue, at, all: [clue.by] });
+    const isSame = (other) => other.found && other.found === entry.found && Math.abs(other.at - at) < TOGETHER_MS;
+    const same = entry.what === "found" && out.slice(-4).find(isSame);
+    if (!same) out.push({ ...entry, at, all: [entry.by] });
     else {
-      same.all = [...new Set([...same.all, clue.by])].sort();
-      same.times += clue.times;
+      same.all = [...new Set([...same.all, entry.by])].sort();
+      same.times += entry.times;
     }
   }
-  return out.sort((a, b) => b.at - a.at).slice(0, CLUES);
+  return out.sort((a, b) => b.at - a.at).slice(0, EVIDENCE_MAX);
 }
 
-function why(page, member, reply) {
+function evidenceList(page, member, reply) {
   if (member.self) return h("p.muted.list", "A daemon collects no evidence about itself.");
   const until = page.at == null ? Infinity : (page.at + 1) * 1000;
-  const clues = evidence(reply.evidence, page.replies.explain.at, until);
-  if (!clues.length)
+  const entries = evidence(reply.evidence, page.replies.explain.at, until);
+  if (!entries.length)
     return h(
       "p.muted.list",
       page.at == null ? "There is no recent evidence for or against it." : "The evidence of that time is not kept.",
     );
-  const line = (clue) => {
-    const tone = { accused: clue.state, given_up: "down" }[clue.what];
-    const words = CLUE[clue.what]?.(clue) ?? clue.what;
+  const line = (entry) => {
+    const tone = { accused: entry.state, given_up: "down" }[entry.what];
+    const words = EVIDENCE[entry.what]?.(entry) ?? entry.what;
     return h(
       "li",
-      time(clue.at),
+      time(entry.at),
       h("span", { class: `what ${tone ? `is-${tone}` : ""}` }, words),
-      clue.times > 1 && h("span.end", `${clue.times} times`),
+      entry.times > 1 && h("span.end", `${entry.times} times`),
     );
   };
-  return h("ul.list", clues.map(line));
+  return h("ul.list", entries.map(line));
 }
 
 /** The keys of the writes that a member lacks. */
 function missing(diff) {
-  const say = (words) => h("p.muted.list", words);
+  const note = (words) => h("p.muted.list", words);
   if (!diff) return null;
-  if (diff.kind) return say(diff.message);
-  if (diff.in_step) return say("Nothing. It has the same state as this daemon.");
-  const key = ({ key, writes }) => h("li", h("code.what", theirs(key)), h("span.end", count(writes, "write")));
+  if (diff.kind) return note(diff.message);
+  if (diff.in_step) return note("Nothing. It has the same state as this daemon.");
+  const key = ({ key, writes }) => h("li", h("code.what", isolated(key)), h("span.end", count(writes, "write")));
   const here = ({ name, writes }) =>
     h("li", h("span.what", `${count(writes, "write")} by ${name} ${writes === 1 ? "is" : "are"} missing here`));
   const more = Math.max(0, diff.keys.length - KEYS) + diff.more_keys;
@@ -117,15 +117,15 @@ function socket(address) {
   return kind === "ip6" ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function known({ member, phi_down }, isNow) {
+function details({ member, phi_down }, isNow) {
   const tags = Object.entries(member.tags ?? {}).map(([name, text]) => (text ? `${name}=${text}` : name));
   const address = member.address ?? member.addresses[0];
   const facts = [
     ["φ", isNow && member.phi != null && suspicion(member.phi, phi_down)],
     ["Round trip", isNow && member.rtt_ms != null && duration(member.rtt_ms)],
     ["Incarnation", isNow && String(member.incarnation)],
-    ["Tags", tags.length > 0 && theirs(tags.join(" "))],
-    ["Reports", isNow && member.health && theirs(member.health.replaceAll("_", " "))],
+    ["Tags", tags.length > 0 && isolated(tags.join(" "))],
+    ["Reports", isNow && member.health && isolated(member.health.replaceAll("_", " "))],
     ["Address", address && h("code", socket(address))],
     ["Id", h("code", member.id)],
   ];
@@ -139,13 +139,13 @@ function conclusion(page, member, mark) {
   const { name } = member;
   const is = page.at == null ? "is" : "was";
   const { kind, words } = stateOf(mark);
-  const said = {
+  const headings = {
     blank: page.at == null ? `${name} is new here.` : `There is no record of ${name}.`,
     stopped: `${name} ${page.at == null ? "has" : "had"} stopped.`,
     behind: `${name} ${is} behind${page.at == null && member.behind ? ` by ${count(member.behind, "write")}` : ""}.`,
     silent: `${page.history.name} ${page.at == null ? "can't" : "couldn't"} hear ${name}.`,
   };
-  const heading = said[kind] ?? `${name} ${is} ${words}.`;
+  const heading = headings[kind] ?? `${name} ${is} ${words}.`;
   return page.at == null ? heading : `At ${clock(page.at * 1000)} ${heading}`;
 }
 
@@ -173,9 +173,9 @@ export const member = {
     const explain = page.replies.explain;
     if (!page.history || explain?.path !== path(page, "explain")) return null;
     if (explain.reply.kind)
-      return titled(
+      return screenHead(
         page,
-        ["No member is called ", theirs(brief(page.argument)), "."],
+        ["No member is called ", isolated(brief(page.argument)), "."],
         "It may have been forgotten.",
         back,
       );
@@ -183,27 +183,27 @@ export const member = {
     const { member } = explain.reply;
     const isNow = at == null;
     const recorded = history.at(member.id, at ?? history.seconds.end);
-    const heading = conclusion(page, member, isNow ? markNow(member, recorded) : recorded);
+    const heading = conclusion(page, member, isNow ? healthNow(member, recorded) : recorded);
     const span = frame(page);
     const row = history.row(span.series, member.id);
     const diff = page.replies.diff?.path === path(page, "diff") && page.replies.diff.reply;
-    const label = inWords(span, member.name, row);
+    const label = faultsAsText(span, member.name, row);
     const isMissingAsked = this.reads(page).diff != null;
     return [
-      titled(page, heading, isNow ? detail(member) : "", back),
+      screenHead(page, heading, isNow ? detail(member) : "", back),
       h(
         "section.strip.one",
-        skyline({ ...span, row, width: page.wide, height: 40, at, label }),
+        bars({ ...span, row, width: page.wide, height: 40, at, label }),
         axis(page, page.wide, heading),
         !isNow && h("button.plain", { onclick: () => page.show(null) }, "Back to now"),
       ),
       h(
         "div.two",
-        h("section", h("h2", "Why"), why(page, member, explain.reply)),
+        h("section", h("h2", "Why"), evidenceList(page, member, explain.reply)),
         h(
           "div",
           isNow && isMissingAsked && h("section.block", h("h2", `Missing on ${member.name}`), missing(diff)),
-          h("section.block", h("h2", "Details"), known(explain.reply, isNow)),
+          h("section.block", h("h2", "Details"), details(explain.reply, isNow)),
         ),
       ),
     ];

@@ -1,7 +1,7 @@
 // The screen Connectivity: which members reach each other.
 import { h } from "./draw.js";
 import { clock, count, duration, list } from "./text.js";
-import { titled } from "./view.js";
+import { screenHead } from "./view.js";
 
 /** Members in the matrix. Of more, only those with a fault are shown. */
 const MEMBERS_MAX = 24;
@@ -9,19 +9,19 @@ const MEMBERS_MAX = 24;
 const are = (names) => (names.length === 1 ? "is" : "are");
 
 /** Pairs of members that have answered, where the first does not hear the second. */
-function deafness(reach) {
+function unreachablePairs(reach) {
   const answered = new Set(reach.answers.map((answer) => answer.name));
   return reach.answers.flatMap(({ name, unheard }) =>
     unheard.filter((other) => answered.has(other.name)).map((other) => [name, other.name]),
   );
 }
 
-function conclusion(reach, deaf) {
+function conclusion(reach, broken) {
   const missing = reach.missing.map((member) => member.name);
   const all = reach.answers.length + missing.length + reach.down.length;
-  if (deaf.length) {
-    const isMutual = ([a, b]) => deaf.some(([c, d]) => a === d && b === c);
-    const pairs = deaf.filter((pair) => !isMutual(pair) || pair[0] < pair[1]);
+  if (broken.length) {
+    const isMutual = ([a, b]) => broken.some(([c, d]) => a === d && b === c);
+    const pairs = broken.filter((pair) => !isMutual(pair) || pair[0] < pair[1]);
     if (pairs.length > 1) return `${pairs.length} pairs of members can't reach each other.`;
     const [[a, b]] = pairs;
     return isMutual(pairs[0]) ? `${a} and ${b} can't reach each other.` : `${a} can't hear ${b}.`;
@@ -32,13 +32,13 @@ function conclusion(reach, deaf) {
   return `${reach.down.length ? `${reach.answers.length} of ${all}` : "All"} members reach each other.`;
 }
 
-function details(reach, deaf) {
+function details(reach, broken) {
   const down = reach.down.map((member) => member.name);
   const all = reach.answers.length + reach.missing.length + down.length;
   const answers = `${reach.answers.length} of ${count(all, "member")} answered`;
   const isAlone = reach.answers.length + reach.missing.length === 1;
   const line = isAlone ? [] : [`${answers} within ${duration(reach.after_ms)}.`];
-  if (deaf.length && reach.answers.length > 2) line.push("Other members hear them, so they are not down.");
+  if (broken.length && reach.answers.length > 2) line.push("Other members hear them, so they are not down.");
   if (down.length > 3) line.push(`${down.length} members are offline, and were not called.`);
   else if (down.length)
     line.push(`${list(down)} ${are(down)} offline, and ${down.length === 1 ? "was" : "were"} not called.`);
@@ -46,10 +46,10 @@ function details(reach, deaf) {
 }
 
 /** The connectivity matrix: a row is the receiver, a column the sender. */
-function matrix(reach, deaf) {
+function matrix(reach, broken) {
   const [silent, down] = [reach.missing, reach.down].map((members) => new Set(members.map((member) => member.name)));
-  const unheard = new Set(deaf.map((pair) => pair.join(" ")));
-  const faulty = new Set([...silent, ...down, ...deaf.flat()]);
+  const unheard = new Set(broken.map((pair) => pair.join(" ")));
+  const faulty = new Set([...silent, ...down, ...broken.flat()]);
   let names = [...reach.answers, ...reach.missing, ...reach.down].map((member) => member.name);
   names = [names[0], ...names.slice(1).sort()];
   if (names.length > MEMBERS_MAX) names = names.filter((name) => faulty.has(name)).slice(0, MEMBERS_MAX);
@@ -97,14 +97,14 @@ export const reach = {
       { disabled: page.isCalling("reach"), onclick: () => page.call("reach", "/v1/reach") },
       "Ask again",
     );
-    if (!known) return titled(page, "Asking all members…", "Each reports the members that it hears.");
-    if (known.reply.kind) return [titled(page, "There is no answer.", known.reply.message), h("div.row.tools", again)];
-    const deaf = deafness(known.reply);
+    if (!known) return screenHead(page, "Asking all members…", "Each reports the members that it hears.");
+    if (known.reply.kind) return [screenHead(page, "There is no answer.", known.reply.message), h("div.row.tools", again)];
+    const broken = unreachablePairs(known.reply);
     const asked = `Asked at ${clock(known.at)}. A row listens, a column speaks.`;
     return [
-      titled(page, conclusion(known.reply, deaf), details(known.reply, deaf)),
+      screenHead(page, conclusion(known.reply, broken), details(known.reply, broken)),
       h("div.row.tools", again, h("span.muted", asked)),
-      matrix(known.reply, deaf),
+      matrix(known.reply, broken),
     ];
   },
 };

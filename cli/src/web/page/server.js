@@ -1,12 +1,12 @@
 // Requests to `chinwag web` or `chinwag lab --web`, which pass them on to a daemon.
 
 /** Time for an answer. The page asks once a second, so it reports a daemon that stops within four seconds. */
-const ANSWER_MS = 2800;
+const TIMEOUT_MS = 2800;
 /** Time for an answer that other members contribute to. */
-export const MEMBERS_MS = 7000;
+export const MEMBERS_TIMEOUT_MS = 7000;
 
 /** A failed request: "web" (server unreachable), "token" (token refused) or "daemon", with its message. */
-export class NoAnswer extends Error {
+export class FetchError extends Error {
   constructor(failure, message = "") {
     super(message);
     this.failure = failure;
@@ -22,7 +22,7 @@ export function takeToken() {
 }
 
 /** The reply to a request, which may be a `chinwag.error`. A request with a body is a POST. */
-export async function ask(path, { timeout = ANSWER_MS, body } = {}) {
+export async function request(path, { timeout = TIMEOUT_MS, body } = {}) {
   const headers = { Authorization: `Bearer ${sessionStorage.getItem("token") ?? ""}` };
   const method = body ? "POST" : "GET";
   if (body) headers["Content-Type"] = "application/json";
@@ -34,9 +34,9 @@ export async function ask(path, { timeout = ANSWER_MS, body } = {}) {
     status = response.status;
     reply = await response.json();
   } catch (error) {
-    throw new NoAnswer(error.name === "TimeoutError" ? "daemon" : "web");
+    throw new FetchError(error.name === "TimeoutError" ? "daemon" : "web");
   }
-  if (status === 401) throw new NoAnswer("token");
-  if (["unreachable", "gone", "timeout"].includes(reply.kind)) throw new NoAnswer("daemon");
+  if (status === 401) throw new FetchError("token");
+  if (["unreachable", "gone", "timeout"].includes(reply.kind)) throw new FetchError("daemon");
   return reply;
 }

@@ -1,12 +1,12 @@
 // The strip: members are rows, time is columns. Height shows how well a member does, colour shows why.
-import { h, theirs } from "./draw.js";
+import { h, isolated } from "./draw.js";
 import { faults, runs, state, stateOf } from "./history.js";
 import { clock, count, duration, minute, utc } from "./text.js";
 
 /** Height of a bar, and of the writes. */
 const [BAR, WRITES] = [26, 18];
 /** Seconds in the part that shows the last minute. */
-const LATELY = 60;
+const RECENT_S = 60;
 /** Up to so many members keep their places. Of more, only those with a fault have a row of their own. */
 const ROWS_MAX = 24;
 /** Steps that a column may have. It is at least two pixels wide. */
@@ -37,7 +37,7 @@ function scale(from, long, width) {
 }
 
 /** The bars of a row. `kinds` collects what they show. */
-export function skyline({ series, row, from, until, width, height = BAR, at, label, kinds }) {
+export function bars({ series, row, from, until, width, height = BAR, at, label, kinds }) {
   const x = scale(from, until - from, width);
   const paths = {};
   const box = (name, run, top, bottom) =>
@@ -48,12 +48,12 @@ export function skyline({ series, row, from, until, width, height = BAR, at, lab
     box(run.kind, run, top, height);
     if (run.kind === "sync") box("edge", run, top, top + 2);
   }
-  const bars = Object.entries(paths).map(([kind, d]) => h("path", { class: `s-${kind}`, d }));
+  const shapes = Object.entries(paths).map(([kind, d]) => h("path", { class: `s-${kind}`, d }));
   const isSeen = at != null && at >= from && at < until;
   return h(
     "svg",
     { height, ...(label ? { role: "img", "aria-label": label } : { "aria-hidden": "true" }) },
-    bars,
+    shapes,
     isSeen && h("path.s-at", { d: `M${x(at)} -5h1V${height + 5}h-1z` }),
   );
 }
@@ -75,7 +75,7 @@ function writes({ series, from, until, width }) {
 }
 
 /** The faults of a row in words, for a screen reader. */
-export function inWords({ series, from, until }, name, row) {
+export function faultsAsText({ series, from, until }, name, row) {
   const all = faults(series, row, from, until);
   const words = all.slice(-4).map(({ kind, t, end }) => {
     const lasted = `for ${duration((end - t) * 1000)}`;
@@ -95,7 +95,7 @@ function stateWords({ mark, behind, down_in_ms }) {
 const measured = (ms, row) => (ms == null ? h("span.muted", row.self ? "" : "–") : duration(ms));
 
 /** The slider with its times. It moves the whole page. */
-export function axis(page, width, said) {
+export function axis(page, width, heading) {
   const { from, until, series } = frame(page);
   const { marks } = SPANS[page.span];
   const x = (t) => ((t - from) / (until - from)) * width;
@@ -121,7 +121,7 @@ export function axis(page, width, said) {
       step: series.step,
       value: page.at ?? last,
       "aria-label": "Moment",
-      "aria-valuetext": page.at == null ? "now" : said,
+      "aria-valuetext": page.at == null ? "now" : heading,
       oninput: (event) => page.show(+event.target.value),
     }),
   );
@@ -130,21 +130,21 @@ export function axis(page, width, said) {
 /** Rows that are drawn, and how many are not. The worst come first if not all fit. */
 function choose(page, rows, { series, from, until }) {
   if (rows.length <= ROWS_MAX) return [rows, 0];
-  const isCalm = (row) => {
+  const isHealthy = (row) => {
     const bytes = page.history.row(series, row.id);
     return !row.self && !faults(series, bytes, from, until).length && row.mark < 0x40 && row.mark !== 0x10;
   };
-  const shown = rows.filter((row) => !isCalm(row)).sort((a, b) => (b.self ?? 0) - (a.self ?? 0) || b.mark - a.mark);
+  const shown = rows.filter((row) => !isHealthy(row)).sort((a, b) => (b.self ?? 0) - (a.self ?? 0) || b.mark - a.mark);
   return [shown, rows.length - shown.length];
 }
 
 /** The table of members. `heading` is the summary; `actions` makes the buttons of a row, in place of its measurements. */
-export function strip(page, members, said, actions) {
+export function strip(page, members, heading, actions) {
   const span = { ...frame(page), width: page.width };
-  const lately = { series: page.history.seconds, from: page.until - LATELY, until: page.until, width: page.last };
+  const recent = { series: page.history.seconds, from: page.until - RECENT_S, until: page.until, width: page.last };
   const [shown, hidden] = actions ? [members, 0] : choose(page, members, span);
   const kinds = new Set();
-  const rows = shown.map((member) => row(page, member, span, lately, kinds, actions));
+  const rows = shown.map((member) => row(page, member, span, recent, kinds, actions));
   return h(
     "section.strip",
     { "aria-label": "Members over time" },
@@ -152,7 +152,7 @@ export function strip(page, members, said, actions) {
       "table",
       header(page, span, actions),
       h("tbody", rows, hidden > 0 && rest(page, hidden, span, kinds)),
-      footer(page, span, lately, said),
+      footer(page, span, recent, heading),
     ),
     legend(kinds),
   );
@@ -173,9 +173,9 @@ function header(page, span, actions) {
   );
 }
 
-function row(page, member, span, lately, kinds, actions) {
+function row(page, member, span, recent, kinds, actions) {
   const { history, at } = page;
-  const [long, short] = [history.row(span.series, member.id), history.row(lately.series, member.id)];
+  const [long, short] = [history.row(span.series, member.id), history.row(recent.series, member.id)];
   const seek =
     ({ from, until }) =>
     (event) => {
@@ -186,13 +186,13 @@ function row(page, member, span, lately, kinds, actions) {
   return h(
     "tr",
     { key: member.id },
-    h("th", { scope: "row" }, h("a", link, theirs(member.name), member.self && h("span.here", "here"))),
+    h("th", { scope: "row" }, h("a", link, isolated(member.name), member.self && h("span.here", "here"))),
     h(
       "td.time",
       { onclick: seek(span) },
-      skyline({ ...span, row: long, at, kinds, label: inWords(span, member.name, long) }),
+      bars({ ...span, row: long, at, kinds, label: faultsAsText(span, member.name, long) }),
     ),
-    h("td.last", { onclick: seek(lately) }, skyline({ ...lately, row: short, at, kinds })),
+    h("td.last", { onclick: seek(recent) }, bars({ ...recent, row: short, at, kinds })),
     h("td", { class: `state is-${stateOf(member.mark).kind}` }, stateWords(member)),
     actions
       ? h("td.do", actions(member))
@@ -203,20 +203,20 @@ function row(page, member, span, lately, kinds, actions) {
   );
 }
 
-function footer(page, span, lately, said) {
+function footer(page, span, recent, heading) {
   return h(
     "tfoot",
     h(
       "tr",
       h("th", { scope: "row" }, "Writes"),
       h("td.time", writes(span)),
-      h("td.last", writes(lately)),
+      h("td.last", writes(recent)),
       h("td", { colspan: 3 }),
     ),
     h(
       "tr",
       h("td"),
-      h("td.time", axis(page, page.width, said)),
+      h("td.time", axis(page, page.width, heading)),
       h("td.last", h("div.axis", { "aria-hidden": "true" }, h("span.start", "60 s ago"), h("span.end", "now"))),
       h(
         "td.return",
@@ -248,7 +248,7 @@ function rest(page, hidden, span, kinds) {
     h("th", { scope: "row" }, count(hidden, "other")),
     isRecorded
       ? h("td.time.muted", { colspan: 5 }, "no faults")
-      : h("td.time", { colspan: 5 }, skyline({ ...span, row: span.series.others, kinds })),
+      : h("td.time", { colspan: 5 }, bars({ ...span, row: span.series.others, kinds })),
   );
 }
 

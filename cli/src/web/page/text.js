@@ -1,4 +1,4 @@
-// Numbers, durations and times as text. The words of states are in history.js, the sentences in verdict.js.
+// Numbers, durations and times as text. The words of states are in history.js, the sentences in summary.js.
 
 /** `beta`, `beta and alpha`, `beta, alpha and gamma`. */
 export const list = (names) =>

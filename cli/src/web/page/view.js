@@ -2,7 +2,7 @@
 import { h, head } from "./draw.js";
 import { stateOf } from "./history.js";
 import { clock, count, list } from "./text.js";
-import { verdict } from "./verdict.js";
+import { summarize } from "./summary.js";
 
 /** Members in a sentence. */
 const NAMES_MAX = 3;
@@ -10,7 +10,7 @@ const NAMES_MAX = 3;
 export const names = (all) => (all.length > NAMES_MAX ? count(all.length, "member") : list(all));
 
 /** The health of a member now: its state by the member list, which is newer, with the detail of the last complete second. */
-export function markNow(member, recorded) {
+export function healthNow(member, recorded) {
   const byState = { stopped: 0x10, suspect: 0x50, down: 0x60 }[member.state];
   const isDetail = byState ? stateOf(recorded).kind === stateOf(byState).kind : recorded >= 0x20 && recorded < 0x50;
   if (isDetail) return recorded;
@@ -22,7 +22,7 @@ function membersAt({ history, at }, members) {
   return members.map((member) => {
     const { id, name, self, behind, down_in_ms, heard_ms, rtt_ms } = member;
     if (at != null) return { id, name, self, mark: history.at(id, at) };
-    const mark = markNow(member, history.at(id, history.seconds.end));
+    const mark = healthNow(member, history.at(id, history.seconds.end));
     return { id, name, self, mark, behind, down_in_ms, heard_ms, rtt_ms };
   });
 }
@@ -48,11 +48,11 @@ export const command = (page, words) =>
   `chinwag ${page.reply("lab") && page.history ? `-n ${page.history.name} ` : ""}${words}`;
 
 /** The summary, with commands that fit a lab. */
-function say(page, view) {
-  const said = verdict(view);
+function summaryFor(page, view) {
+  const summary = summarize(view);
   if (view.failure === "web" && page.reply("lab"))
-    return { ...said, line: "The lab has ended. `chinwag lab 5 --web` starts another one." };
-  return { ...said, line: said.line.replace("chinwag doctor", command(page, "doctor")) };
+    return { ...summary, line: "The lab has ended. `chinwag lab 5 --web` starts another one." };
+  return { ...summary, line: summary.line.replace("chinwag doctor", command(page, "doctor")) };
 }
 
 /** The members and their summary. Null before the first reply. */
@@ -60,13 +60,13 @@ export function overview(page) {
   const reply = page.reply("members");
   if (!page.history || !reply || !page.reply("status")) return null;
   const members = membersAt(page, reply.members);
-  return { members, ...say(page, viewOf(page, members)) };
+  return { members, ...note(page, viewOf(page, members)) };
 }
 
 /** The heading of a screen that is not about all members. While there is no answer, that is the heading. */
-export function titled(page, heading, line, back) {
+export function screenHead(page, heading, line, back) {
   if (!page.failure || page.at != null) return head(heading, line, back);
-  const lost = say(page, viewOf(page, []));
+  const lost = summaryFor(page, viewOf(page, []));
   return head(lost.heading, lost.line, back);
 }
 
@@ -78,7 +78,7 @@ export function opening(page) {
       "This page does not fit the daemon.",
       `It answers: ${page.reason}. If the daemon is older than this program, type \`chinwag restart\`.`,
     );
-  const { heading, line } = say(page, {
+  const { heading, line } = summaryFor(page, {
     name: page.reply("status")?.name ?? page.observer ?? "The daemon",
     failure: page.failure,
   });

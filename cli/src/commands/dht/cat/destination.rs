@@ -13,10 +13,10 @@ pub(super) struct Destination {
     path: PathBuf,
     /// The file that receives the bytes.
     file: File,
-    ending: Ending,
+    on_finish: Finish,
 }
 
-enum Ending {
+enum Finish {
     /// `file` is the destination.
     Direct,
     /// `file` has this temporary name.
@@ -33,12 +33,12 @@ impl Destination {
         let create = |part: &Path, mut options: OpenOptions| {
             options.read(true).write(true).create_new(true).open(part)
         };
-        let (file, ending) = match OpenOptions::new().write(true).open(path) {
-            Ok(file) if !file.metadata()?.is_file() => (file, Ending::Direct),
+        let (file, on_finish) = match OpenOptions::new().write(true).open(path) {
+            Ok(file) if !file.metadata()?.is_file() => (file, Finish::Direct),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Err(_) if !path.is_symlink() => {
                 let part = path.with_file_name(name);
-                (create(&part, OpenOptions::new())?, Ending::Rename(part))
+                (create(&part, OpenOptions::new())?, Finish::Rename(part))
             }
             _ => {
                 let unnamed = |part: PathBuf| {
@@ -47,10 +47,10 @@ impl Destination {
                 // A file may be writable although its directory isn't.
                 let file = unnamed(path.with_file_name(&name))
                     .or_else(|_| unnamed(std::env::temp_dir().join(&name)));
-                (file?, Ending::Copy)
+                (file?, Finish::Copy)
             }
         };
-        Ok(Destination { path: path.to_owned(), file, ending })
+        Ok(Destination { path: path.to_owned(), file, on_finish })
     }
 
     /// A handle for writing the bytes.
@@ -63,10 +63,10 @@ impl Destination {
     /// # Errors
     /// I/O errors. An existing file may be incomplete then.
     pub(super) fn finish(mut self) -> io::Result<()> {
-        match &self.ending {
-            Ending::Direct => Ok(()),
-            Ending::Rename(part) => self.file.sync_all().and_then(|()| fs::rename(part, &self.path)),
-            Ending::Copy => {
+        match &self.on_finish {
+            Finish::Direct => Ok(()),
+            Finish::Rename(part) => self.file.sync_all().and_then(|()| fs::rename(part, &self.path)),
+            Finish::Copy => {
                 self.file.rewind()?;
                 let mut target = File::create(&self.path)?;
                 io::copy(&mut self.file, &mut target)?;
@@ -78,7 +78,7 @@ impl Destination {
 
 impl Drop for Destination {
     fn drop(&mut self) {
-        if let Ending::Rename(part) = &self.ending {
+        if let Finish::Rename(part) = &self.on_finish {
             // It has been renamed, or is incomplete.
             let _ = fs::remove_file(part);
         }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_may_have_the_longest_name_or_be_behind_a_link() {
+    fn a_new_file_may_have_a_name_of_255_bytes_or_be_behind_a_symlink() {
         let dir = tempfile::tempdir().unwrap();
         let [long, link, target] = [&"n".repeat(255), "link", "target"].map(|name| dir.path().join(name));
         symlink("target", &link).unwrap();

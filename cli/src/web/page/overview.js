@@ -1,5 +1,5 @@
 // The screen Now: all members, what happened to them, and the latest writes.
-import { h, head, rich, theirs, time } from "./draw.js";
+import { h, head, rich, isolated, time } from "./draw.js";
 import { History, outages, state } from "./history.js";
 import { frame, strip } from "./strip.js";
 import { duration, thousands, value } from "./text.js";
@@ -11,7 +11,7 @@ const LINES = 8;
 const WRITES_KEPT = 256;
 
 /** Describes a fault of one or several members, in the present or the past tense. */
-function story({ names: all, kind }, open) {
+function describeFault({ names: all, kind }, open) {
   const [is, has, was] = all.length === 1 ? ["is", "has", "was"] : ["are", "have", "were"];
   if (kind === "blank") return `${names(all)} did not run`;
   if (kind === "stopped") return `${names(all)} ${open ? `${has} stopped` : "stopped"}`;
@@ -19,7 +19,7 @@ function story({ names: all, kind }, open) {
 }
 
 /** The faults until the shown moment, with their durations. */
-function happened(page, members) {
+function faultList(page, members) {
   const { series, from, until } = frame(page);
   const end = Math.min(page.at == null ? Infinity : page.at + series.step, series.end + series.step);
   const faults = outages(page.history, series, from, end).slice(0, LINES);
@@ -32,7 +32,7 @@ function happened(page, members) {
       "li",
       { key: `${fault.t} ${fault.kind} ${fault.names[0]}` },
       time(fault.t * 1000),
-      h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, story(fault, open)),
+      h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open)),
       h("span.end", `${open ? "for " : ""}${duration((fault.end - fault.t) * 1000)}`),
     );
   };
@@ -51,7 +51,7 @@ const CHANGES = {
 };
 
 /** The number of members that have a write, or those that lack it. */
-function spread({ at_unix_ms, on, of, after_ms, lacked_by }, now) {
+function replication({ at_unix_ms, on, of, after_ms, lacked_by }, now) {
   if (after_ms != null) return `on ${on} of ${of} after ${duration(after_ms)}`;
   // It is on its way for a moment.
   const isLate = now - at_unix_ms > 1000 && lacked_by.length;
@@ -79,11 +79,11 @@ function latest(page) {
       h(
         "a.what",
         { href: `#/keys/${encodeURIComponent(write.key)}` },
-        h("code", theirs(path)),
+        h("code", isolated(path)),
         " ",
-        h("span.muted", theirs((CHANGES[write.what] ?? (() => write.what))(write)), ` by ${write.origin}`),
+        h("span.muted", isolated((CHANGES[write.what] ?? (() => write.what))(write)), ` by ${write.origin}`),
       ),
-      h("span.end", spread(write, page.replies.writes.at)),
+      h("span.end", replication(write, page.replies.writes.at)),
     );
   };
   return h("ul.list.writes", writes.map(line));
@@ -100,7 +100,7 @@ export function reads({ history, replies, at }) {
 export const lists = (page, members) =>
   h(
     "div.two",
-    h("section", h("h2", "What happened"), happened(page, members)),
+    h("section", h("h2", "What happened"), faultList(page, members)),
     h("section", h("h2", "Latest writes"), latest(page)),
   );
 

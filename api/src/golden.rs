@@ -64,7 +64,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.runtime/1","name":"alpha","pid":7,"socket":"/r/alpha.sock","data":"/r/data","overlay":null,"id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","addresses":["/ip4/127.0.0.1/tcp/7171"]}"#;
 
 #[test]
-fn each_reply_keeps_its_text() {
+fn each_reply_round_trips_its_golden_json() {
     let mut schemas = schema::SCHEMAS.to_vec();
     for text in REPLIES.lines() {
         let schema = text.split('"').nth(3).unwrap();
@@ -86,7 +86,7 @@ fn a_cell_may_be_read_without_its_schema() {
 }
 
 #[test]
-fn the_name_of_a_change_is_that_of_its_text() {
+fn a_change_displays_its_json_tag() {
     for text in REPLIES.lines().filter(|text| text.contains("chinwag.change/1")) {
         let what = from_json::<Change>(text.as_bytes()).unwrap().what;
         assert!(text.contains(&format!(r#""what":"{what}""#)), "{text}");
@@ -94,14 +94,14 @@ fn the_name_of_a_change_is_that_of_its_text() {
 }
 
 #[test]
-fn words_of_a_later_version_are_unknown() {
+fn variants_of_a_later_version_parse_as_unknown() {
     assert_eq!(serde_json::from_str::<Hindrance>(r#""tired""#).unwrap(), Hindrance::Unknown);
     let later = r#"{"first_ms":1,"last_ms":1,"times":1,"what":"dreamt","of":2}"#;
     assert_eq!(serde_json::from_str::<Clue>(later).unwrap().what, ClueKind::Unknown);
 }
 
 #[test]
-fn requests() {
+fn requests_round_trip_and_reject_unknown_fields() {
     let text = r#"{"ops":[{"op":"set","key":"a","value":"1"},{"op":"set","key":"a","value_base64":"/w=="},{"op":"del","key":"a"},{"op":"del","key":"a","kind":"counter"},{"op":"incr","key":"n","by":-2},{"op":"add","key":"s","elements":["x"]},{"op":"rm","key":"s","elements":[{"base64":"/w=="}]},{"op":"enable","key":"f"},{"op":"disable","key":"f"}],"wait":2,"timeout_ms":500}"#;
     assert_eq!(serde_json::to_string(&WriteRequest::from_json(text.as_bytes()).unwrap()).unwrap(), text);
 
@@ -125,7 +125,7 @@ fn requests() {
 }
 
 #[test]
-fn writes_to_the_dht() {
+fn dht_writes_round_trip() {
     for op in [
         r#""op":"set","value":"v""#,
         r#""op":"add","value_base64":"/w==""#,
@@ -140,7 +140,7 @@ fn writes_to_the_dht() {
 proptest::proptest! {
     /// Arbitrary input is parsed or rejected without a panic, and parsed requests round-trip.
     #[test]
-    fn any_json_is_read_or_refused(
+    fn parsers_never_panic_and_requests_round_trip(
         noise in ".{0,60}",
         op in "(set|del|incr|add|rm|x)",
         field in "(value|value_base64|by|kind|elements|k)",

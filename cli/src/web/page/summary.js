@@ -1,5 +1,5 @@
 // The summary: one sentence on what matters most, and a line on the rest. `chinwag top` has the same sentences, and
-// verdicts.json has a view and its sentences for every case; the tests of both run it. Pure.
+// summaries.json has a view and its sentences for every case; the tests of both run it. Pure.
 import { stateOf } from "./history.js";
 import { count, list, thousands } from "./text.js";
 
@@ -17,31 +17,31 @@ const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "c
  * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming`, `keys` and
  * `only_here`.
  */
-export function verdict(view) {
-  if (view.failure) return noAnswer(view);
+export function summarize(view) {
+  if (view.failure) return fetchError(view);
   return view.at ? past(view) : present(view);
 }
 
-const say = (heading, line = "", agreed = false) => ({ heading, line, agreed });
+const result = (heading, line = "", agreed = false) => ({ heading, line, agreed });
 
-function noAnswer({ name, failure, at }) {
-  if (failure === "web") return say("Connection lost.", "Run `chinwag web` again.");
+function fetchError({ name, failure, at }) {
+  if (failure === "web") return result("Connection lost.", "Run `chinwag web` again.");
   if (failure === "token")
-    return say(
+    return result(
       "This page needs its link.",
       "Copy the whole address that `chinwag web` printed, including the part after #.",
     );
   const asOf = at ? `This is as of ${at}. ` : "";
-  return say(`${name} does not answer.`, `${asOf}The daemon has stopped or hangs. \`chinwag doctor\` says more.`);
+  return result(`${name} does not answer.`, `${asOf}The daemon has stopped or hangs. \`chinwag doctor\` says more.`);
 }
 
 function present(view) {
   const { name, problems = [], coming } = view;
   if (view.no_overlay)
-    return say(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
+    return result(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
   const members = problems.includes("offline")
-    ? say(`${name} is offline.`, "No other member answers. Check this machine's network first.")
-    : new Sight(view, PRESENT).verdict();
+    ? result(`${name} is offline.`, "No other member answers. Check this machine's network first.")
+    : new MembersByHealth(view, PRESENT).summary();
   // While all agree, such writes are merely on their way.
   if (view.only_here && !members.agreed) {
     const writes = `${count(view.only_here, "write")} ${view.only_here === 1 ? "is" : "are"}`;
@@ -49,23 +49,23 @@ function present(view) {
   }
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
-    first = say(`${name} can't write to its disk.`, "Reads still work. `chinwag doctor` says more.");
+    first = result(`${name} can't write to its disk.`, "Reads still work. `chinwag doctor` says more.");
   else if (coming) {
     const of = coming.of == null ? "" : ` of ${thousands(coming.of)}`;
-    first = say(`${name} is catching up.`, `${thousands(coming.cells)}${of} values received from ${coming.from}.`);
+    first = result(`${name} is catching up.`, `${thousands(coming.cells)}${of} values received from ${coming.from}.`);
   } else return members;
-  return members.agreed ? first : say(first.heading, `${first.line} ${members.heading}`);
+  return members.agreed ? first : result(first.heading, `${first.line} ${members.heading}`);
 }
 
 function past(view) {
   const observer = view.members.find((member) => member.self);
-  if (!observer?.mark) return say("No record of this moment.", `${view.name} was not running.`);
-  const { heading, line, agreed } = new Sight(view, PAST).verdict();
-  return say(`At ${view.at} ${heading}`, line, agreed);
+  if (!observer?.mark) return result("No record of this moment.", `${view.name} was not running.`);
+  const { heading, line, agreed } = new MembersByHealth(view, PAST).summary();
+  return result(`At ${view.at} ${heading}`, line, agreed);
 }
 
 /** The members of a view, grouped by health. */
-class Sight {
+class MembersByHealth {
   constructor(view, tense) {
     // The observer runs, since it answers.
     const kindOf = ({ mark, self }) => stateOf(mark || (self ? 0x30 : 0)).kind;
@@ -76,7 +76,7 @@ class Sight {
     this.all = this.agreed + this.offline + this.suspect.length + this.silent.length + this.behind.length;
   }
 
-  verdict() {
+  summary() {
     if (this.all <= 1) return this.alone();
     if (this.offline + this.suspect.length) return this.missing();
     if (this.silent.length) return this.unheard();
@@ -86,7 +86,7 @@ class Sight {
   alone() {
     const { tense, view } = this;
     const line = tense === PAST ? "" : "Type `chinwag invite` here, and what it prints on the other machine.";
-    return say(`${view.name} ${tense.is} the only member.`, line, true);
+    return result(`${view.name} ${tense.is} the only member.`, line, true);
   }
 
   /** Members are down, stopped or suspected. */
@@ -104,7 +104,7 @@ class Sight {
       line.push(`${isRest ? `The other ${agreed}` : `${agreed} of ${all} members`} ${tense.agree}.`);
     } else if (offline) line.push(`${all - offline} of ${all} online.`);
     if (silent.length) line.push(this.cannotHear());
-    return say(`${parts.join(", and ")}.`, [...line, ...this.details()].join(" "));
+    return result(`${parts.join(", and ")}.`, [...line, ...this.details()].join(" "));
   }
 
   /** Members are silent, and alive by the member list. */
@@ -114,15 +114,15 @@ class Sight {
     // Without another member that answers, their silence proves nothing.
     if (this.agreed + this.behind.length > 1)
       line.push(`Other members ${tense.can}, so ${silent.length === 1 ? "it" : "they"} ${this.are(silent)} not down.`);
-    return say(this.cannotHear(), [...line, ...this.details()].join(" "));
+    return result(this.cannotHear(), [...line, ...this.details()].join(" "));
   }
 
   /** All members answer, and some lack writes. */
   differing() {
     const details = this.details();
     // One member alone isn't reported as agreeing.
-    if (this.agreed <= 1) return say(details[0], details.slice(1).join(" "));
-    return say(`${this.agreed} of ${this.all} members ${this.tense.agree}.`, details.join(" "));
+    if (this.agreed <= 1) return result(details[0], details.slice(1).join(" "));
+    return result(`${this.agreed} of ${this.all} members ${this.tense.agree}.`, details.join(" "));
   }
 
   agreeing() {
@@ -130,7 +130,7 @@ class Sight {
     let line = "";
     if (keys === 0) line = "They hold no keys yet.";
     else if (keys != null) line = `They hold the same ${keys === 1 ? "key" : count(keys, "key")}.`;
-    return say(`${this.tense === PAST ? "all" : "All"} ${this.all} members ${this.tense.agree}.`, line, true);
+    return result(`${this.tense === PAST ? "all" : "All"} ${this.all} members ${this.tense.agree}.`, line, true);
   }
 
   cannotHear() {
