@@ -14,7 +14,7 @@
 mod common;
 
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{CellQuery, Client, Content, Kind, Watched, What, WriteOp, WriteRequest};
+use chinwag_api::{AppliedOp, CellQuery, Client, Content, Kind, WatchItem, WriteOp, WriteRequest};
 use std::error::Error;
 use std::io::{IsTerminal as _, stdin};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -106,13 +106,13 @@ async fn history(client: &Client) -> Outcome<Vec<String>> {
 }
 
 /// The message added by a change.
-fn added(item: Watched) -> Option<String> {
+fn added(item: WatchItem) -> Option<String> {
     match item {
-        Watched::Change(change) => match change.what {
-            What::Add { value } => value.as_text().map(str::to_owned),
+        WatchItem::Change(change) => match change.what {
+            AppliedOp::Add { value } => value.as_text().map(str::to_owned),
             _ => None,
         },
-        Watched::Ready(_) | Watched::Reset(_) | Watched::Cell(_) => None,
+        WatchItem::Ready(_) | WatchItem::Reset(_) | WatchItem::Cell(_) => None,
     }
 }
 

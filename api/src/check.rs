@@ -86,7 +86,7 @@ impl Check {
         mut findings: Vec<Finding>,
     ) -> Self {
         crate::doctor::sort(&mut findings);
-        let healthy = !findings.iter().any(|finding| finding.verdict.needs_action());
+        let healthy = !findings.iter().any(|finding| finding.status.needs_action());
         Check { name, data, healthy, store, records, findings }
     }
 }

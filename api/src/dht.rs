@@ -1,7 +1,7 @@
 //! Requests and replies for the DHT.
 //!
 //! A *cell* has a key that its writer chooses; a *blob* is addressed by the SHA-256 of its bytes. A reply can list the
-//! members that were contacted, each with its timing and its response ([`DhtAsked`]).
+//! members that were contacted, each with its timing and its response ([`DhtTraceEntry`]).
 
 use crate::bytes::{self, Bytes};
 use crate::cell::Content;
@@ -104,7 +104,7 @@ pub struct DhtWritten {
     pub expires_unix_ms: Option<u64>,
     /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub trace: Vec<DhtAsked>,
+    pub trace: Vec<DhtTraceEntry>,
 }
 
 /// The query of `GET /v1/dht/cells/KEY`.
@@ -139,7 +139,7 @@ pub struct DhtCell {
     pub took_ms: f64,
     /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub trace: Vec<DhtAsked>,
+    pub trace: Vec<DhtTraceEntry>,
 }
 
 /// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the holders of a record.
@@ -154,7 +154,7 @@ pub struct DhtFound {
     /// The duration of the request.
     pub took_ms: f64,
     /// The members that were contacted, the nearest first.
-    pub asked: Vec<DhtAsked>,
+    pub asked: Vec<DhtTraceEntry>,
     /// If there are no holders: the names of the members that may hold it and could not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
@@ -162,7 +162,7 @@ pub struct DhtFound {
 
 /// The request to one member, and its response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct DhtAsked {
+pub struct DhtTraceEntry {
     /// The member's name.
     pub name: String,
     /// The member's id.
@@ -176,7 +176,7 @@ pub struct DhtAsked {
     /// The member's response time; null while it has not responded.
     pub took_us: Option<u64>,
     /// The member's response.
-    pub verdict: DhtVerdict,
+    pub response: DhtResponse,
     /// The reason for a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
@@ -185,7 +185,7 @@ pub struct DhtAsked {
 /// The response of a contacted member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DhtVerdict {
+pub enum DhtResponse {
     /// No response yet.
     Waiting,
     /// No response within the usual round trip, so another member was contacted too.
@@ -209,15 +209,15 @@ pub enum DhtVerdict {
     Unknown,
 }
 
-impl DhtVerdict {
+impl DhtResponse {
     /// Whether the member has the record.
     pub const fn holds(self) -> bool {
-        matches!(self, DhtVerdict::Stored | DhtVerdict::Holds | DhtVerdict::Stale)
+        matches!(self, DhtResponse::Stored | DhtResponse::Holds | DhtResponse::Stale)
     }
 }
 
 /// Writes the name that JSON uses.
-impl fmt::Display for DhtVerdict {
+impl fmt::Display for DhtResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
@@ -368,7 +368,7 @@ pub struct DhtAdded {
 
 /// A fetched file: the output of `chinwag dht cat --json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct DhtGot {
+pub struct DhtFetched {
     /// The requested hash.
     pub hash: BlobHash,
     /// The number of bytes written to the output.

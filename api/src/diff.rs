@@ -15,9 +15,9 @@ pub struct Diff {
     /// The member's state.
     pub state: MemberState,
     /// Whether both have the same state.
-    pub in_step: bool,
+    pub in_sync: bool,
     /// Whether the member has reported its clock yet.
-    pub told: bool,
+    pub clock_known: bool,
     /// The daemon's digest.
     pub digest: Digest,
     /// The digest that the member reported last.

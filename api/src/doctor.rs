@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// The result of one check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum CheckStatus {
     /// No problem.
     Good,
     /// Not checked; the message says why.
@@ -17,10 +17,10 @@ pub enum Verdict {
     Bad,
 }
 
-impl Verdict {
+impl CheckStatus {
     /// Whether the result is a warning or a failure.
     pub const fn needs_action(self) -> bool {
-        matches!(self, Verdict::Warning | Verdict::Bad)
+        matches!(self, CheckStatus::Warning | CheckStatus::Bad)
     }
 }
 
@@ -30,7 +30,7 @@ pub struct Finding {
     /// The check's stable name, such as `clock`. Several findings may share it.
     pub check: String,
     /// The result.
-    pub verdict: Verdict,
+    pub status: CheckStatus,
     /// A description of the result.
     pub message: String,
     /// Hints, each a command or a short sentence. Never empty if action is needed.
@@ -40,28 +40,28 @@ pub struct Finding {
 
 impl Finding {
     /// A finding without advice.
-    pub fn new(check: &str, verdict: Verdict, message: impl Into<String>) -> Self {
-        Finding { check: check.to_owned(), verdict, message: message.into(), tries: Vec::new() }
+    pub fn new(check: &str, status: CheckStatus, message: impl Into<String>) -> Self {
+        Finding { check: check.to_owned(), status, message: message.into(), tries: Vec::new() }
     }
 
     /// No problem.
     pub fn good(check: &str, message: impl Into<String>) -> Self {
-        Finding::new(check, Verdict::Good, message)
+        Finding::new(check, CheckStatus::Good, message)
     }
 
     /// Not checked; `message` says why.
     pub fn unknown(check: &str, message: impl Into<String>) -> Self {
-        Finding::new(check, Verdict::Unknown, message)
+        Finding::new(check, CheckStatus::Unknown, message)
     }
 
     /// A warning, with a hint.
     pub fn warning(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Finding::new(check, Verdict::Warning, message).hint(hint)
+        Finding::new(check, CheckStatus::Warning, message).hint(hint)
     }
 
     /// A failure, with a hint.
     pub fn bad(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Finding::new(check, Verdict::Bad, message).hint(hint)
+        Finding::new(check, CheckStatus::Bad, message).hint(hint)
     }
 
     /// Adds a hint.
@@ -87,11 +87,11 @@ pub struct Doctor {
 
 /// Sorts problems first, and `offline` before them, because it explains most others.
 pub(crate) fn sort(findings: &mut [Finding]) {
-    findings.sort_by_key(|finding| match finding.verdict {
+    findings.sort_by_key(|finding| match finding.status {
         _ if finding.check == "offline" => 0,
-        Verdict::Bad => 1,
-        Verdict::Warning => 2,
-        Verdict::Good | Verdict::Unknown => 3,
+        CheckStatus::Bad => 1,
+        CheckStatus::Warning => 2,
+        CheckStatus::Good | CheckStatus::Unknown => 3,
     });
 }
 
@@ -99,7 +99,7 @@ impl Doctor {
     /// Builds a report, with the problems sorted first.
     pub fn new(name: Option<String>, data: PathBuf, mut findings: Vec<Finding>) -> Self {
         sort(&mut findings);
-        let healthy = !findings.iter().any(|finding| finding.verdict.needs_action());
+        let healthy = !findings.iter().any(|finding| finding.status.needs_action());
         Doctor { name, data, healthy, findings }
     }
 }

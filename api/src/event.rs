@@ -54,7 +54,7 @@ pub const EVENT: &str = "event";
 
 /// An item of the stream `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Watched {
+pub enum WatchItem {
     /// The subscription is in place, and every later change follows.
     Ready(Ready),
     /// A change became visible.
@@ -94,7 +94,7 @@ pub struct Change {
     pub field: Vec<String>,
     /// The operation and its result.
     #[serde(flatten)]
-    pub what: What,
+    pub what: AppliedOp,
     /// The writer's name. For a removal learned by state transfer it is the sender's; for a value that its lease hides or
     /// shows again, this daemon's.
     pub origin: String,
@@ -108,7 +108,7 @@ pub struct Change {
     pub concurrent: bool,
     /// Concurrently written types that the key or field still has. Content of any other type is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub beside: Vec<Kind>,
+    pub other_kinds: Vec<Kind>,
     /// The position after which a watch can resume. Absent between the cells that follow a reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
@@ -117,7 +117,7 @@ pub struct Change {
 /// The kind of a change, tagged by `"what"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
-pub enum What {
+pub enum AppliedOp {
     /// A register was set, replacing all its earlier values.
     Set {
         /// The value now.
@@ -157,13 +157,14 @@ pub enum What {
     Disable {},
 }
 
-impl What {
+impl AppliedOp {
     /// The written value or element, if the change has one.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
-            What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value } => {
-                Some(value)
-            }
+            AppliedOp::Set { value }
+            | AppliedOp::Merge { value }
+            | AppliedOp::Add { value }
+            | AppliedOp::Rm { value } => Some(value),
             _ => None,
         }
     }
@@ -171,30 +172,30 @@ impl What {
     /// The changed type; `None` for `del`, which applies to any type.
     pub const fn kind(&self) -> Option<Kind> {
         match self {
-            What::Set { .. } | What::Merge { .. } => Some(Kind::Register),
-            What::Incr { .. } => Some(Kind::Counter),
-            What::Add { .. } | What::Rm { .. } => Some(Kind::Set),
-            What::Enable {} | What::Disable {} => Some(Kind::Flag),
-            What::Del {} => None,
+            AppliedOp::Set { .. } | AppliedOp::Merge { .. } => Some(Kind::Register),
+            AppliedOp::Incr { .. } => Some(Kind::Counter),
+            AppliedOp::Add { .. } | AppliedOp::Rm { .. } => Some(Kind::Set),
+            AppliedOp::Enable {} | AppliedOp::Disable {} => Some(Kind::Flag),
+            AppliedOp::Del {} => None,
         }
     }
 
     /// The name that JSON uses.
     pub const fn name(&self) -> &'static str {
         match self {
-            What::Set { .. } => "set",
-            What::Merge { .. } => "merge",
-            What::Del {} => "del",
-            What::Incr { .. } => "incr",
-            What::Add { .. } => "add",
-            What::Rm { .. } => "rm",
-            What::Enable {} => "enable",
-            What::Disable {} => "disable",
+            AppliedOp::Set { .. } => "set",
+            AppliedOp::Merge { .. } => "merge",
+            AppliedOp::Del {} => "del",
+            AppliedOp::Incr { .. } => "incr",
+            AppliedOp::Add { .. } => "add",
+            AppliedOp::Rm { .. } => "rm",
+            AppliedOp::Enable {} => "enable",
+            AppliedOp::Disable {} => "disable",
         }
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for AppliedOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// `GET /v1/explain/NAME`: a member, and the evidence about it as one daemon has it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Explained {
+pub struct Explanation {
     /// The member, as this daemon sees it now.
     pub member: Member,
     /// The phi at which a member is declared down.
@@ -15,12 +15,12 @@ pub struct Explained {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
-    pub evidence: Vec<Clue>,
+    pub evidence: Vec<EvidenceEntry>,
 }
 
 /// One observation of the failure detector. Consecutive equal ones are merged.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Clue {
+pub struct EvidenceEntry {
     /// The age of the first occurrence.
     pub first_ms: u64,
     /// The age of the last occurrence.
@@ -29,14 +29,14 @@ pub struct Clue {
     pub times: u32,
     /// The evidence.
     #[serde(flatten)]
-    pub what: ClueKind,
+    pub what: EvidenceKind,
 }
 
 /// The kinds of evidence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "what")]
 #[non_exhaustive]
-pub enum ClueKind {
+pub enum EvidenceKind {
     /// A ping of this daemon was not answered in time.
     Unanswered {
         /// The ping's timeout.
@@ -50,19 +50,19 @@ pub enum ClueKind {
         why: String,
     },
     /// Other members were asked for an indirect probe.
-    Asked {
+    ProbeRequested {
         /// The names of those members.
         members: Vec<String>,
     },
     /// A member reported the result of its indirect probe.
-    Found {
+    ProbeResult {
         /// The name of the probing member.
         by: String,
-        /// `life`, `silent` or `refused`.
+        /// `alive`, `silent` or `refused`.
         found: String,
     },
     /// Another member reported it down. This daemon checks such a report.
-    Told {
+    ReportedDown {
         /// The name of that member.
         by: String,
         /// The phi at which that member declared it down.
@@ -78,12 +78,12 @@ pub enum ClueKind {
         phi: f64,
     },
     /// The member was declared down after a long silence, because too few other members can probe it.
-    GivenUp {
+    SilenceTimeout {
         /// The duration of the silence.
         silent_ms: u64,
     },
     /// This daemon was stalled, so earlier evidence does not count.
-    Voided,
+    LocalStall,
     /// No member answered this daemon, so its machine may have been offline, and evidence from before does not count.
     Offline,
     /// The member answered a ping.
@@ -94,7 +94,7 @@ pub enum ClueKind {
         incarnation: u64,
     },
     /// Other members reported it alive.
-    Vouched,
+    ReportedAlive,
     /// The member's daemon was shut down. It is still a member.
     Stopped,
     /// Evidence that this build does not know.

@@ -1,7 +1,7 @@
 //! The recorded states of the members, and the latest changes with the members that have them.
 
 use crate::bytes::Base64;
-use crate::event::What;
+use crate::event::AppliedOp;
 use chinwag_base::{Generation, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub struct HistoryQuery {
 }
 
 /// `GET /v1/history`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this daemon saw it. A
-/// state is one byte, a `chinwag_base::Mark`: `0x00` nothing recorded, `0x10` stopped, `0x20` alive as others say, `0x30` in
+/// state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10` stopped, `0x20` alive as others say, `0x30` in
 /// sync, `0x31` to `0x3f` behind, `0x40` not heard, `0x50` suspected, `0x60` down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -119,7 +119,7 @@ pub struct LatestWrite {
     pub field: Vec<String>,
     /// The operation and its result. A long value is truncated.
     #[serde(flatten)]
-    pub what: What,
+    pub what: AppliedOp,
     /// Whether the value is truncated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,

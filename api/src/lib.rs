@@ -18,7 +18,7 @@
 //! | `GET /v1/version` | [`Version`] |
 //! | `GET /v1/status` | [`Status`] |
 //! | `GET /v1/members` | [`Members`] |
-//! | `GET /v1/explain/NAME`, with a member's name, id, or a unique prefix | [`Explained`] |
+//! | `GET /v1/explain/NAME`, with a member's name, id, or a unique prefix | [`Explanation`] |
 //! | `GET /v1/reach` | [`Reach`] |
 //! | `GET /v1/history?after=SECOND&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
@@ -26,7 +26,7 @@
 //! | `GET /v1/cells?prefix=&siblings&limit=&after=&after_write=TOKEN` | [`Cells`] |
 //! | `GET /v1/keys?pattern=&conflicts&limit=&after=&after_write=TOKEN` | [`Keys`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
-//! | `GET /v1/watch?pattern=&after=POSITION` | server-sent [`Watched`] |
+//! | `GET /v1/watch?pattern=&after=POSITION` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
@@ -102,13 +102,13 @@ pub use client::Client;
 pub use compact::Compacted;
 pub use convergence::{Convergence, ConvergenceQuery};
 pub use dht::{
-    DhtAdded, DhtAsked, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtGot, DhtKind, DhtOp,
-    DhtRecords, DhtRecordsQuery, DhtRow, DhtStatus, DhtTimeQuery, DhtVerdict, DhtWrite, DhtWritten,
+    DhtAdded, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFetched, DhtFound, DhtKind, DhtOp, DhtRecords,
+    DhtRecordsQuery, DhtResponse, DhtRow, DhtStatus, DhtTimeQuery, DhtTraceEntry, DhtWrite, DhtWritten,
 };
 pub use diff::{Diff, DiffKey, DiffWriter};
-pub use doctor::{Doctor, Finding, Verdict};
-pub use event::{Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchQuery, Watched, What};
-pub use explain::{Clue, ClueKind, Explained};
+pub use doctor::{CheckStatus, Doctor, Finding};
+pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchItem, WatchQuery};
+pub use explain::{EvidenceEntry, EvidenceKind, Explanation};
 pub use failure::{Exit, Failure, Kind};
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{
@@ -120,15 +120,15 @@ pub use lab::LabCut;
 pub use leave::{HandOver, LeaveReply, LeaveRequest};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, Removal, Via};
 pub use overlay::{
-    InitReply, InitRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, Overlay, StopReply,
-    StopRequest, Through, Unsent,
+    InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
+    StopRequest, Unsent,
 };
-pub use reach::{Hindrance, Reach, ReachAnswer, ReachMember, Unheard};
+pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use schema::{Schema, from_json, to_json, to_printable_json};
 pub use snapshot::SnapshotTaken;
 pub use status::{
-    Coming, Counts, Gossip, Health, InStep, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, Status,
-    Version,
+    Counts, Gossip, Health, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, StateTransfer, Status,
+    SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{Condition, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest};

@@ -103,7 +103,7 @@ pub struct JoinReply {
     /// The overlay.
     pub overlay: Overlay,
     /// The inviter.
-    pub through: Through,
+    pub inviter: Inviter,
     /// The duration of the join.
     pub after_ms: u64,
     /// All members, online or not, including this one.
@@ -126,7 +126,7 @@ pub struct Unsent {
 
 /// The inviter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Through {
+pub struct Inviter {
     /// The inviter's name.
     pub name: String,
     /// The address at which the inviter was reached.

@@ -17,7 +17,7 @@ pub const STATUS: &str = "/v1/status";
 pub const CONVERGENCE: &str = "/v1/convergence";
 /// `GET`: [`Members`](crate::Members).
 pub const MEMBERS: &str = "/v1/members";
-/// `GET`, followed by a slash and the escaped name or id of a member: [`Explained`](crate::Explained).
+/// `GET`, followed by a slash and the escaped name or id of a member: [`Explanation`](crate::Explanation).
 pub const EXPLAIN: &str = "/v1/explain";
 /// `GET`: [`Reach`](crate::Reach).
 pub const REACH: &str = "/v1/reach";
@@ -31,7 +31,7 @@ pub const CELLS: &str = "/v1/cells";
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
-/// `GET`: server-sent [`Watched`](crate::Watched).
+/// `GET`: server-sent [`WatchItem`](crate::WatchItem).
 pub const WATCH: &str = "/v1/watch";
 /// `GET`: server-sent [`NodeEvent`](crate::NodeEvent).
 pub const EVENTS: &str = "/v1/events";

@@ -28,9 +28,9 @@ pub struct ReachAnswer {
     /// The time until its answer arrived.
     pub after_ms: f64,
     /// The number of peers that answered its pings. In a large overlay a member pings only some of the others.
-    pub hears: u32,
+    pub reachable: u32,
     /// The asked members that didn't answer its pings; at most 64.
-    pub unheard: Vec<Unheard>,
+    pub unreachable: Vec<UnreachableMember>,
     /// The number of further such members, except those that it has declared down.
     pub more: u32,
 }
@@ -48,20 +48,20 @@ pub struct ReachMember {
 
 /// A member that another member can't reach.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unheard {
+pub struct UnreachableMember {
     /// The member's name.
     pub name: String,
     /// The member's id.
     pub id: NodeId,
     /// The reason.
-    pub why: Hindrance,
+    pub why: ReachFailure,
 }
 
 /// The reason why one member can't reach another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Hindrance {
+pub enum ReachFailure {
     /// They are connected, but nothing arrives from it.
     Silent,
     /// No connection to it could be opened.

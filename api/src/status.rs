@@ -61,13 +61,13 @@ pub struct Status {
     /// The digest of the whole replicated state. Equal digests mean equal state.
     pub digest: Digest,
     /// The number of members that are known to have this state.
-    pub in_step: InStep,
+    pub in_sync: SyncCount,
     /// Writes that no other member has acknowledged. Zero if there is no other member.
     #[serde(default)]
     pub only_here: u64,
     /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub coming: Option<Coming>,
+    pub transfer: Option<StateTransfer>,
     /// Anti-entropy and pushes.
     pub gossip: Gossip,
     /// Records of the DHT.
@@ -131,7 +131,7 @@ pub struct KadGatewayStatus {
 
 /// The progress of a state transfer from another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Coming {
+pub struct StateTransfer {
     /// The sender's name.
     pub from: String,
     /// Cells that have arrived.
@@ -183,7 +183,7 @@ pub struct Phi {
 
 /// The number of members that are in sync. Both counts include this daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct InStep {
+pub struct SyncCount {
     /// Online members whose last known digest is that of this daemon.
     pub members: u64,
     /// All members, online or not.

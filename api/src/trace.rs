@@ -53,7 +53,7 @@ pub enum TracePath {
     /// Anti-entropy fetched it.
     Synced,
     /// It arrived by state transfer.
-    Joined,
+    Transferred,
     /// That member has it, and does not remember how it arrived.
     Forgotten,
     /// That member does not have it.

@@ -1,6 +1,6 @@
 //! API values for the tests of several modules.
 
-use chinwag_api::{Change, DhtAsked, DhtVerdict, What};
+use chinwag_api::{AppliedOp, Change, DhtResponse, DhtTraceEntry};
 use chinwag_base::NodeId;
 
 pub(crate) fn id() -> NodeId {
@@ -8,7 +8,7 @@ pub(crate) fn id() -> NodeId {
 }
 
 /// A change without the things that most changes don't have.
-pub(crate) fn change(key: &str, what: What, origin: &str) -> Change {
+pub(crate) fn change(key: &str, what: AppliedOp, origin: &str) -> Change {
     Change {
         at_unix_ms: u64::MAX,
         key: key.into(),
@@ -18,20 +18,20 @@ pub(crate) fn change(key: &str, what: What, origin: &str) -> Change {
         age_ms: 0,
         was: vec![],
         concurrent: false,
-        beside: Vec::new(),
+        other_kinds: Vec::new(),
         position: None,
     }
 }
 
-pub(crate) fn asked(name: &str, rank: u64, verdict: DhtVerdict) -> DhtAsked {
-    DhtAsked {
+pub(crate) fn asked(name: &str, rank: u64, response: DhtResponse) -> DhtTraceEntry {
+    DhtTraceEntry {
         name: name.into(),
         id: id(),
         rank,
         owner: true,
         after_us: 0,
         took_us: Some(1_000),
-        verdict,
+        response,
         why: None,
     }
 }

@@ -176,14 +176,14 @@ fn not_running(runtime: &Runtime) -> Failure {
     let listing = runtime.list().unwrap_or_default();
     let looked = format!("looked in {}", runtime.path().display());
     let mut failure = Failure::new(Kind::Unreachable, "no chinwagd is running for this user").because(
-        match listing.passed.len() {
+        match listing.stale.len() {
             0 => format!("{looked}: empty"),
             1 => format!("{looked}: one stale file"),
             n => format!("{looked}: {n} stale files"),
         },
     );
-    for passed in listing.passed.iter().take(STALE_SHOWN_MAX) {
-        failure = failure.because(format!("{}: {}", passed.file, passed.why));
+    for stale in listing.stale.iter().take(STALE_SHOWN_MAX) {
+        failure = failure.because(format!("{}: {}", stale.file, stale.why));
     }
     failure.hint("chinwag up").hint("chinwag lab 3")
 }

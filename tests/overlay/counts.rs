@@ -37,7 +37,7 @@ async fn two_of_three_members_that_are_shut_down_count_everywhere() {
     ada.ended().await;
     ada.start_again().await;
     let status = ada.status().await;
-    assert_eq!((status.members.online(), status.in_step.of, status.only_here), (1, 3, 2));
+    assert_eq!((status.members.online(), status.in_sync.of, status.only_here), (1, 3, 2));
     let told = ground.type_in("-n ada set k v --wait online").await.exits(0);
     assert!(told.out.contains("on 1 of 3 members"), "{told:?}");
     let unmet = ask(

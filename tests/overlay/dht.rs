@@ -5,8 +5,8 @@ use crate::support::settings::is_long;
 use crate::support::{Daemon, Ground, agree, eventually, register, so};
 use chinwag_api::client::file;
 use chinwag_api::{
-    BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtRow,
-    DhtVerdict, DhtWrite, Kind, MemberState,
+    BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse,
+    DhtRow, DhtWrite, Kind, MemberState,
 };
 use chinwag_base::limits::RECORD_BYTES_MAX;
 use redb::{Database, ReadableTable, TableDefinition};
@@ -337,7 +337,7 @@ async fn two_of_five_may_die_and_another_come() {
     })
     .await;
     let found = zeta.client.dht_find_cell("k0", None).await.unwrap();
-    assert!(found.asked.iter().all(|asked| asked.verdict != DhtVerdict::Refused), "{found:?}");
+    assert!(found.asked.iter().all(|asked| asked.response != DhtResponse::Refused), "{found:?}");
 }
 
 #[tokio::test]

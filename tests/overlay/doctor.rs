@@ -3,7 +3,7 @@
 use crate::full_disk::Disk;
 use crate::support::settings::libfaketime;
 use crate::support::{Ground, Told, eventually, so};
-use chinwag_api::{Doctor, Finding, Verdict};
+use chinwag_api::{CheckStatus, Doctor, Finding};
 use std::os::unix::fs::PermissionsExt as _;
 
 const LOOPBACK: &str = "127.0.0.1:0";
@@ -15,7 +15,7 @@ fn report(told: Told) -> Doctor {
     assert!(told.out.starts_with(r#"{"schema":"chinwag.doctor/1","#), "{}", told.out);
     told.exits(if report.healthy { 0 } else { 1 });
     for finding in &report.findings {
-        assert!(!finding.verdict.needs_action() || !finding.tries.is_empty(), "nothing to try: {finding:?}");
+        assert!(!finding.status.needs_action() || !finding.tries.is_empty(), "nothing to try: {finding:?}");
     }
     report
 }
@@ -28,7 +28,7 @@ fn of<'a>(report: &'a Doctor, check: &str) -> &'a Finding {
 /// The findings that need attention, except those that depend on this machine's load and disk.
 fn to_do(report: &Doctor) -> Vec<&Finding> {
     let ours = |finding: &&Finding| !["disk", "space", "files"].contains(&finding.check.as_str());
-    report.findings.iter().filter(|finding| finding.verdict.needs_action()).filter(ours).collect()
+    report.findings.iter().filter(|finding| finding.status.needs_action()).filter(ours).collect()
 }
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn a_healthy_daemon_has_nothing_to_do() {
     let [_alpha, beta] = ground.overlay(["alpha", "beta"]).await;
     let found = eventually("the two are connected", async || {
         let found = report(ground.type_in("-n alpha doctor --json").await);
-        so(of(&found, "members").verdict == Verdict::Good, || format!("{found:#?}"))?;
+        so(of(&found, "members").status == CheckStatus::Good, || format!("{found:#?}"))?;
         Ok(found)
     })
     .await;
@@ -49,11 +49,11 @@ async fn a_healthy_daemon_has_nothing_to_do() {
     let found = report(ground.type_in("-n alpha doctor --json").await);
     for check in ["runtime", "daemon", "version", "data", "store", "key", "grant", "root", "listen", "clock"]
     {
-        assert_eq!(of(&found, check).verdict, Verdict::Good, "{:?}", of(&found, check));
+        assert_eq!(of(&found, check).status, CheckStatus::Good, "{:?}", of(&found, check));
     }
     assert!(of(&found, "udp").message.contains("beta answered within"), "{:?}", of(&found, "udp"));
     assert!(of(&found, "clock").message.contains("of beta"), "{:?}", of(&found, "clock"));
-    assert_eq!(of(&found, "multicast").verdict, Verdict::Unknown, "loopback is silent");
+    assert_eq!(of(&found, "multicast").status, CheckStatus::Unknown, "loopback is silent");
 
     // The same as text: a symbol, the check and the result, in columns.
     let told = ground.type_in("-n alpha doctor").await;
@@ -70,9 +70,9 @@ async fn a_healthy_daemon_has_nothing_to_do() {
     beta.pause();
     let found = report(ground.type_in("-n beta doctor --json").await);
     beta.resume();
-    let still = found.findings.iter().find(|f| f.check == "daemon" && f.verdict == Verdict::Bad).unwrap();
+    let still = found.findings.iter().find(|f| f.check == "daemon" && f.status == CheckStatus::Bad).unwrap();
     assert!(still.message.contains("beta") && still.message.contains("does not answer"), "{still:?}");
-    assert_eq!(of(&found, "key").verdict, Verdict::Good);
+    assert_eq!(of(&found, "key").status, CheckStatus::Good);
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn without_a_daemon_it_examines_what_there_is() {
     let ground = Ground::new();
     let found = report(ground.type_in("doctor --json").await);
     assert!(found.healthy && found.name.is_none(), "{found:#?}");
-    assert_eq!(of(&found, "daemon").verdict, Verdict::Unknown);
+    assert_eq!(of(&found, "daemon").status, CheckStatus::Unknown);
 
     ground.found("alpha", "home").await;
     let data = ground.data("alpha");
@@ -102,7 +102,7 @@ async fn without_a_daemon_it_examines_what_there_is() {
     let _alpha = ground.start("alpha").await;
     chmod(0o644);
     let found = report(ground.type_in("doctor --json").await);
-    assert_eq!(of(&found, "key").verdict, Verdict::Bad);
+    assert_eq!(of(&found, "key").status, CheckStatus::Bad);
     assert_eq!(found.name.as_deref(), Some("alpha"));
 }
 
@@ -113,9 +113,9 @@ async fn a_runtime_directory_that_is_open_to_others_is_a_finding_and_no_failure(
     std::fs::set_permissions(ground.runtime(), std::fs::Permissions::from_mode(0o777)).unwrap();
     let data = ground.data("alpha");
     let found = report(ground.cli(["doctor", "--json", "--data", data.to_str().unwrap()]).await);
-    assert_eq!(of(&found, "runtime").verdict, Verdict::Bad);
+    assert_eq!(of(&found, "runtime").status, CheckStatus::Bad);
     assert_eq!(of(&found, "runtime").tries, [format!("chmod 700 {}", ground.runtime().display())]);
-    assert_eq!(of(&found, "key").verdict, Verdict::Good, "it goes on");
+    assert_eq!(of(&found, "key").status, CheckStatus::Good, "it goes on");
 }
 
 #[tokio::test]
@@ -127,10 +127,10 @@ async fn a_full_and_a_read_only_disk_are_found() {
     let doctor = ["doctor", "--json", "--data", data.to_str().unwrap()];
     std::fs::write(data.join("filler"), vec![0; 8 * 1024 * 1024]).unwrap_err();
     let found = report(ground.cli(doctor).await);
-    assert_eq!(of(&found, "space").verdict, Verdict::Bad, "{found:#?}");
-    assert_eq!(of(&found, "disk").verdict, Verdict::Bad, "{found:#?}");
+    assert_eq!(of(&found, "space").status, CheckStatus::Bad, "{found:#?}");
+    assert_eq!(of(&found, "disk").status, CheckStatus::Bad, "{found:#?}");
     std::fs::remove_file(data.join("filler")).unwrap();
-    assert_eq!(of(&report(ground.cli(doctor).await), "disk").verdict, Verdict::Good);
+    assert_eq!(of(&report(ground.cli(doctor).await), "disk").status, CheckStatus::Good);
 
     let remount = |how| std::process::Command::new("mount").args(["-o", how]).arg(&data).status().unwrap();
     assert!(remount("remount,ro").success());
@@ -157,7 +157,7 @@ async fn a_clock_that_is_wrong_is_found_from_both_sides() {
         eventually(&format!("{who} finds the other's clock"), async || {
             let found = report(ground.cli(["-n", who, "doctor", "--json"]).await);
             let clock = of(&found, "clock");
-            so(clock.verdict == Verdict::Bad && clock.message.contains(says), || format!("{clock:?}"))
+            so(clock.status == CheckStatus::Bad && clock.message.contains(says), || format!("{clock:?}"))
         })
         .await;
     }

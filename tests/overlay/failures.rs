@@ -2,7 +2,7 @@
 
 use crate::support::history::{Answer, History};
 use crate::support::{Ground, add, agree, eventually, incr, register, set, so};
-use chinwag_api::client::{Events, Heard};
+use chinwag_api::client::{EventItem, Events};
 use chinwag_api::{Content, Count, MemberState, WriteRequest};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ async fn accused_until_down(events: &mut Events, name: &str) -> Vec<(String, Str
     let mut told = Vec::new();
     let heard = async {
         loop {
-            let Heard::Event(event) = events.next().await.unwrap() else { continue };
+            let EventItem::Event(event) = events.next().await.unwrap() else { continue };
             if !matches!(event.event.as_str(), "member.suspect" | "member.down") {
                 continue;
             }

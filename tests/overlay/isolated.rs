@@ -2,7 +2,7 @@
 
 use crate::lan::Lan;
 use crate::support::{Ground, agree, eventually, so};
-use chinwag_api::Verdict;
+use chinwag_api::CheckStatus;
 
 #[tokio::test]
 async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so() {
@@ -50,7 +50,7 @@ async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so(
     assert!(grounds[2].type_in("members --first").await.err.contains(words));
     let found = gamma.client.doctor().await.unwrap();
     assert!(
-        found.findings[0].verdict == Verdict::Bad && found.findings[0].message.contains(words),
+        found.findings[0].status == CheckStatus::Bad && found.findings[0].message.contains(words),
         "{found:#?}"
     );
     assert!(found.findings.iter().all(|f| !f.message.contains("UDP")), "no wrong advice: {found:#?}");

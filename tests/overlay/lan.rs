@@ -5,7 +5,7 @@ use crate::support::namespace::Namespace;
 use crate::support::settings;
 use crate::support::settings::has_ipv6;
 use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
-use chinwag_api::Verdict;
+use chinwag_api::CheckStatus;
 use std::time::{Duration, Instant};
 
 /// How long silence is listened to where nothing must be heard: several of the first questions fall into it.
@@ -133,7 +133,7 @@ async fn members_that_have_moved_find_each_other_and_leave_strangers_alone() {
         eventually("multicast is seen to work", async || {
             let report = daemon.client.doctor().await.unwrap();
             let multicast: Vec<_> = report.findings.iter().filter(|f| f.check == "multicast").collect();
-            assert!(multicast.iter().all(|f| f.verdict == Verdict::Good), "{multicast:?}");
+            assert!(multicast.iter().all(|f| f.status == CheckStatus::Good), "{multicast:?}");
             let is_heard = multicast.iter().any(|f| f.message.contains("other members were heard"));
             so(is_heard, || format!("{multicast:?}"))
         })
@@ -244,7 +244,7 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
             let report = alpha.client.doctor().await.unwrap();
             let mtu =
                 report.findings.iter().find(|finding| finding.check == "mtu").expect("the path is named");
-            assert!(mtu.message.contains("beta") && mtu.verdict == Verdict::Unknown, "{mtu:?}");
+            assert!(mtu.message.contains("beta") && mtu.status == CheckStatus::Unknown, "{mtu:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{Daemon, Ground, agree, eventually, incr, set, so};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};
-use chinwag_base::{Mark, MarkKind};
+use chinwag_base::{HealthKind, MemberHealth};
 
 const LAB: [&str; 3] = ["--listen", "127.0.0.1:0", "--lab"];
 
@@ -14,10 +14,10 @@ async fn history(daemon: &Daemon) -> WholeHistory {
 }
 
 /// The kinds of a member's marks without repetitions, from the first that is recorded.
-fn course(history: &WholeHistory, name: &str) -> Vec<MarkKind> {
+fn course(history: &WholeHistory, name: &str) -> Vec<HealthKind> {
     let row = history.members.iter().position(|member| member.name == name).unwrap();
-    let marks = history.seconds.rows[row].0.iter().map(|byte| Mark::from_byte(*byte).kind());
-    let mut course: Vec<MarkKind> = marks.skip_while(|kind| *kind == MarkKind::Blank).collect();
+    let marks = history.seconds.rows[row].0.iter().map(|byte| MemberHealth::from_byte(*byte).kind());
+    let mut course: Vec<HealthKind> = marks.skip_while(|kind| *kind == HealthKind::Blank).collect();
     course.dedup();
     course
 }
@@ -61,12 +61,12 @@ async fn a_lab_that_is_cut_in_two_sees_the_other_half_down_and_heals() {
     eventually("the history has the cut and its end", async || {
         let course = course(&history(&left[0]).await, "nas");
         let has = |kind| course.contains(&kind);
-        let is_over = !matches!(course.last(), Some(MarkKind::Down | MarkKind::Suspect));
-        so(has(MarkKind::InSync) && has(MarkKind::Down) && is_over, || format!("{course:?}"))
+        let is_over = !matches!(course.last(), Some(HealthKind::Down | HealthKind::Suspect));
+        so(has(HealthKind::InSync) && has(HealthKind::Down) && is_over, || format!("{course:?}"))
     })
     .await;
     let own = course(&history(&left[0]).await, "ada");
-    assert_eq!(own, [MarkKind::InSync]);
+    assert_eq!(own, [HealthKind::InSync]);
 }
 
 #[tokio::test]
@@ -115,7 +115,10 @@ async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
     assert_ne!(after.generation, before.generation);
     assert_ne!(after.rows_rev, before.rows_rev, "a client fetches everything again");
     let marks = &after.minutes.rows[0].0;
-    assert!(marks.contains(&Mark::IN_SYNC.byte()) && after.minutes.writes.0.contains(&1), "{marks:?}");
+    assert!(
+        marks.contains(&MemberHealth::IN_SYNC.byte()) && after.minutes.writes.0.contains(&1),
+        "{marks:?}"
+    );
     assert!(!daemon.log().contains("history.unreadable"));
 
     // A damaged file is logged, and replaced.

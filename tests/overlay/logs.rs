@@ -62,8 +62,8 @@ async fn the_health_of_a_daemon_reaches_the_stream_of_events() {
     })
     .await;
     let unhealthy = async {
-        use chinwag_api::client::Heard;
-        while !matches!(events.next().await.unwrap(), Heard::Event(event) if event.event == "daemon.unhealthy")
+        use chinwag_api::client::EventItem;
+        while !matches!(events.next().await.unwrap(), EventItem::Event(event) if event.event == "daemon.unhealthy")
         {
         }
     };

@@ -23,7 +23,7 @@ async fn a_lone_daemons_store_in_text() {
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.
         $ chinwag --json check
-        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","verdict":"good","message":"[..]","tries":[]},[..]]}
+        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","status":"good","message":"[..]","tries":[]},[..]]}
         $ chinwag compact
         the store [..]; [..]
         $ chinwag --json compact
@@ -258,7 +258,7 @@ async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
 
     eventually("alpha knows that gamma holds the same", async || {
         let diff = alpha.client.diff("gamma").await.unwrap();
-        so(diff.in_step && diff.they_lack == 0, || format!("{diff:?}"))
+        so(diff.in_sync && diff.they_lack == 0, || format!("{diff:?}"))
     })
     .await;
     ground.cli(["-n", "alpha", "diff", "gamma"]).await.exits(0);

@@ -2,7 +2,7 @@
 
 use crate::support::{Ground, PATIENCE, add, eventually, incr, set, so};
 use chinwag_api::event::Position;
-use chinwag_api::{CellsQuery, Change, Content, Count, Watched, What};
+use chinwag_api::{AppliedOp, CellsQuery, Change, Content, Count, WatchItem};
 use chinwag_base::limits::LOOK_VALUES_MAX;
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -132,16 +132,16 @@ async fn a_watcher_that_does_not_read_misses_changes_and_is_told_so() {
     let (mut changes, mut resets, mut last, mut count) = (0, 0, Count(0), Count(0));
     while count < Count(24_000) {
         match tokio::time::timeout(PATIENCE, watch.next()).await.expect("more is told").unwrap() {
-            Watched::Ready(_) => {}
-            Watched::Change(change) => {
+            WatchItem::Ready(_) => {}
+            WatchItem::Change(change) => {
                 changes += 1;
-                let What::Incr { count: now, .. } = change.what else { panic!("{change:?}") };
+                let AppliedOp::Incr { count: now, .. } = change.what else { panic!("{change:?}") };
                 assert!(now > last, "in order: {} after {}", now.0, last.0);
                 (last, count) = (now, count.max(now));
             }
-            Watched::Reset(_) => resets += 1,
+            WatchItem::Reset(_) => resets += 1,
             // After a reset: what is there now. Changes may follow that are in it already, but none that are lost.
-            Watched::Cell(cell) => {
+            WatchItem::Cell(cell) => {
                 let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);
             }
@@ -167,14 +167,14 @@ async fn a_reset_ends_although_many_changes_come_meanwhile() {
     let (mut cells, mut resets, mut last) = (0, 0, Count(0));
     let position = loop {
         match tokio::time::timeout(PATIENCE, watch.next()).await.expect("more is told").unwrap() {
-            Watched::Reset(_) => resets += 1,
-            Watched::Cell(_) => {
+            WatchItem::Reset(_) => resets += 1,
+            WatchItem::Cell(_) => {
                 cells += 1;
                 if cells % 20 == 0 {
                     alpha.write((0..200).map(|_| incr("a", 1)).collect()).await.unwrap();
                 }
             }
-            Watched::Change(Change { what: What::Incr { count, .. }, position, .. }) => {
+            WatchItem::Change(Change { what: AppliedOp::Incr { count, .. }, position, .. }) => {
                 assert_eq!(
                     (count, position),
                     (Count(last.0 + 1), None),
@@ -182,7 +182,7 @@ async fn a_reset_ends_although_many_changes_come_meanwhile() {
                 );
                 last = count;
             }
-            Watched::Ready(ready) => break ready.position,
+            WatchItem::Ready(ready) => break ready.position,
             other => panic!("{other:?}"),
         }
     };

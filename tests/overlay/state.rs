@@ -4,8 +4,8 @@ use crate::support::transcript::plays;
 use crate::support::{Ground, add, agree, del, incr, register, rm, set};
 use chinwag_api::client::Watch;
 use chinwag_api::{
-    CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, Watched, What, WriteOp,
-    WriteRequest,
+    AppliedOp, CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, WatchItem,
+    WriteOp, WriteRequest,
 };
 use std::io::{Read as _, Write as _};
 use std::time::Duration;
@@ -484,7 +484,7 @@ async fn a_token_that_is_none_or_that_nobody_brings_is_told() {
 }
 
 /// What a watcher shows within a moment of quiet.
-async fn told(watch: &mut Watch) -> Vec<Watched> {
+async fn told(watch: &mut Watch) -> Vec<WatchItem> {
     let mut all = Vec::new();
     while let Ok(told) = tokio::time::timeout(Duration::from_millis(300), watch.next()).await {
         all.push(told.unwrap());
@@ -493,15 +493,15 @@ async fn told(watch: &mut Watch) -> Vec<Watched> {
 }
 
 /// The values that changes of `told` have set, and its last position.
-fn changes(told: &[Watched]) -> (Vec<String>, Option<Position>) {
+fn changes(told: &[WatchItem]) -> (Vec<String>, Option<Position>) {
     let mut position = None;
     let mut values = Vec::new();
     for told in told {
         match told {
-            Watched::Ready(ready) => position = ready.position.clone(),
-            Watched::Change(change) => {
+            WatchItem::Ready(ready) => position = ready.position.clone(),
+            WatchItem::Change(change) => {
                 position = change.position.clone();
-                let What::Set { value } = &change.what else { panic!("{change:?}") };
+                let AppliedOp::Set { value } = &change.what else { panic!("{change:?}") };
                 values.push(value.as_text().unwrap().to_owned());
             }
             other => panic!("{other:?}"),
@@ -546,7 +546,9 @@ async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
     alpha.start_again().await;
     let mut watch = alpha.client.watch_after(Some("w/*"), last.as_ref()).await.unwrap();
     let told = told(&mut watch).await;
-    let [Watched::Reset(reset), Watched::Cell(one), Watched::Cell(two), Watched::Ready(_)] = &told[..] else {
+    let [WatchItem::Reset(reset), WatchItem::Cell(one), WatchItem::Cell(two), WatchItem::Ready(_)] =
+        &told[..]
+    else {
         panic!("{told:?}")
     };
     assert!(reset.message.contains("another life"), "{reset:?}");
@@ -669,19 +671,19 @@ async fn a_watch_ends_when_its_reader_does() {
 
 #[tokio::test]
 async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
-    use chinwag_api::{Watched, What};
+    use chinwag_api::{AppliedOp, WatchItem};
     let ground = Ground::new();
     // With a third member the verdict takes a moment, and not half a minute.
     let [alpha, mut beta, _gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
-    assert!(matches!(watch.next().await.unwrap(), Watched::Ready(_)));
+    assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));
     let mut next =
         async || match tokio::time::timeout(crate::support::PATIENCE, watch.next()).await.unwrap().unwrap() {
-            Watched::Change(change) => change.what,
+            WatchItem::Change(change) => change.what,
             other => panic!("{other:?}"),
         };
     ground.type_in("-n beta set here yes --ephemeral").await.exits(0);
-    assert_eq!(next().await, What::Set { value: "yes".into() });
+    assert_eq!(next().await, AppliedOp::Set { value: "yes".into() });
     beta.kill_9();
-    assert_eq!(next().await, What::Del {});
+    assert_eq!(next().await, AppliedOp::Del {});
 }

@@ -10,12 +10,12 @@ pub mod sse;
 mod store;
 mod stream;
 
-pub use stream::{Events, Heard, Stream, Watch};
+pub use stream::{EventItem, Events, Stream, Watch};
 
 use crate::cell::{Cell, CellQuery, Cells, CellsQuery, Keys, KeysQuery};
 use crate::convergence::{CONVERGENCE_WAIT_MS, Convergence, ConvergenceQuery};
 use crate::doctor::Doctor;
-use crate::explain::Explained;
+use crate::explain::Explanation;
 use crate::failure::{Failure, Kind};
 use crate::history::{History, HistoryQuery, Writes, WritesQuery};
 use crate::member::Members;
@@ -106,7 +106,7 @@ impl Client {
     ///
     /// # Errors
     /// `no_such_member`, or a transport error.
-    pub async fn explain(&self, member: &str) -> Result<Explained, Failure> {
+    pub async fn explain(&self, member: &str) -> Result<Explanation, Failure> {
         self.get(&format!("{}/{}", paths::EXPLAIN, paths::escape(member)), self.timeout).await
     }
 

@@ -3,7 +3,7 @@
 use super::request::{connection_lost, parse};
 use super::{Client, sse};
 use crate::cell::Cell;
-use crate::event::{self, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchQuery, Watched};
+use crate::event::{self, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchItem, WatchQuery};
 use crate::failure::{Failure, Kind};
 use crate::paths;
 use http_body_util::BodyExt as _;
@@ -20,13 +20,13 @@ pub trait StreamItem: Sized {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure>;
 }
 
-impl StreamItem for Watched {
+impl StreamItem for WatchItem {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure> {
         Ok(Some(match name {
-            event::READY => Watched::Ready(parse::<Ready>(data.as_bytes())?),
-            event::CHANGE => Watched::Change(parse::<Change>(data.as_bytes())?),
-            event::RESET => Watched::Reset(parse::<Reset>(data.as_bytes())?),
-            event::CELL => Watched::Cell(parse::<Cell>(data.as_bytes())?),
+            event::READY => WatchItem::Ready(parse::<Ready>(data.as_bytes())?),
+            event::CHANGE => WatchItem::Change(parse::<Change>(data.as_bytes())?),
+            event::RESET => WatchItem::Reset(parse::<Reset>(data.as_bytes())?),
+            event::CELL => WatchItem::Cell(parse::<Cell>(data.as_bytes())?),
             _ => return Ok(None),
         }))
     }
@@ -34,7 +34,7 @@ impl StreamItem for Watched {
 
 /// An item of the stream `GET /v1/events`.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Heard {
+pub enum EventItem {
     /// The subscription is in place, and every later event follows.
     Ready(Ready),
     /// An event of the log.
@@ -43,12 +43,12 @@ pub enum Heard {
     Reset(Reset),
 }
 
-impl StreamItem for Heard {
+impl StreamItem for EventItem {
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure> {
         Ok(Some(match name {
-            event::READY => Heard::Ready(parse::<Ready>(data.as_bytes())?),
-            event::EVENT => Heard::Event(parse::<NodeEvent>(data.as_bytes())?),
-            event::RESET => Heard::Reset(parse::<Reset>(data.as_bytes())?),
+            event::READY => EventItem::Ready(parse::<Ready>(data.as_bytes())?),
+            event::EVENT => EventItem::Event(parse::<NodeEvent>(data.as_bytes())?),
+            event::RESET => EventItem::Reset(parse::<Reset>(data.as_bytes())?),
             _ => return Ok(None),
         }))
     }
@@ -64,9 +64,9 @@ pub struct Stream<T> {
 }
 
 /// The changes of some keys.
-pub type Watch = Stream<Watched>;
+pub type Watch = Stream<WatchItem>;
 /// The events of a node.
-pub type Events = Stream<Heard>;
+pub type Events = Stream<EventItem>;
 
 impl Client {
     /// Watches the keys that match `pattern`, or all.
@@ -99,7 +99,7 @@ impl Client {
         self.events_of(EventsQuery::default()).await
     }
 
-    /// Like [`Client::events`], with a lowest level and past events. Past events precede [`Heard::Ready`].
+    /// Like [`Client::events`], with a lowest level and past events. Past events precede [`EventItem::Ready`].
     ///
     /// # Errors
     /// An error reply, or a transport error.

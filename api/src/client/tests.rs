@@ -1,9 +1,9 @@
 //! The client against a fake daemon.
 
-use super::stream::Heard;
+use super::stream::EventItem;
 use super::*;
 use crate::{
-    Change, Content, Count, Failure as F, Outcome, Position, Ready, Reset, Token, Wait, Watched, What,
+    AppliedOp, Change, Content, Count, Failure as F, Outcome, Position, Ready, Reset, Token, Wait, WatchItem,
     WriteOp, to_json,
 };
 use chinwag_fake::{Fake, FakeResponse};
@@ -19,7 +19,7 @@ fn sse(name: &str, data: &impl crate::Schema) -> String {
 }
 
 fn change(key: &str) -> Change {
-    let what = What::Set { value: "v".into() };
+    let what = AppliedOp::Set { value: "v".into() };
     Change {
         at_unix_ms: 1,
         key: key.into(),
@@ -29,7 +29,7 @@ fn change(key: &str) -> Change {
         age_ms: 0,
         was: vec![],
         concurrent: false,
-        beside: Vec::new(),
+        other_kinds: Vec::new(),
         position: Some(Position("7.1".into())),
     }
 }
@@ -117,11 +117,11 @@ async fn a_watch_fails_when_the_daemon_disconnects() {
     );
     let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
     let mut watch = Client::new(&socket).watch(Some("gr*")).await.unwrap();
-    assert_eq!(watch.next().await, Ok(Watched::Ready(ready)));
-    assert_eq!(watch.next().await, Ok(Watched::Change(change("a"))));
+    assert_eq!(watch.next().await, Ok(WatchItem::Ready(ready)));
+    assert_eq!(watch.next().await, Ok(WatchItem::Change(change("a"))));
     assert_eq!(
         watch.next().await,
-        Ok(Watched::Change(change("b"))),
+        Ok(WatchItem::Change(change("b"))),
         "names of later versions are passed over"
     );
     assert_eq!(watch.next().await.unwrap_err().kind, Kind::Gone);
@@ -137,8 +137,8 @@ async fn a_watch_resumes_after_a_position() {
     let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
     let client = Client::new(&socket);
     let mut watch = client.watch_after(Some("k"), Some(&Position("7.1".into()))).await.unwrap();
-    assert_eq!(watch.next().await, Ok(Watched::Reset(reset)));
-    assert_eq!(watch.next().await, Ok(Watched::Cell(cell)));
+    assert_eq!(watch.next().await, Ok(WatchItem::Reset(reset)));
+    assert_eq!(watch.next().await, Ok(WatchItem::Cell(cell)));
     assert_eq!(fake.requests()[0].path, "/v1/watch?pattern=k&after=7.1");
 }
 
@@ -147,7 +147,7 @@ async fn a_stream_with_malformed_data_is_incompatible() {
     let (_dir, socket) = socket();
     let _fake = Fake::listen(&socket, |_| FakeResponse::Stream("event: event\ndata: [1]\n\n".into()));
     let mut events = Client::new(&socket).events().await.unwrap();
-    let heard: Result<Heard, F> = events.next().await;
+    let heard: Result<EventItem, F> = events.next().await;
     assert_eq!(heard.unwrap_err().kind, Kind::Incompatible);
 }
 

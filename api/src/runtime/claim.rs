@@ -1,4 +1,4 @@
-//! Taking a name, so that no two daemons of a user answer to one.
+//! Name claims, which keep the names of a user's daemons unique.
 
 use super::entry::read;
 use super::{Entry, Runtime, RuntimeError, SUFFIX_MAX};
@@ -19,12 +19,12 @@ pub struct Claim {
     socket: PathBuf,
     /// Locked as long as the claim lives. The system unlocks it however the process ends, so that a name is never
     /// held by a process that is gone, nor lost to a process that is slow.
-    _held: File,
+    _lock: File,
 }
 
 impl Runtime {
-    /// Takes `wanted`, or the first of `wanted-2`, `wanted-3`, … that no daemon has. What a dead daemon left under
-    /// that name is removed. Makes the directory where it is missing.
+    /// Takes `wanted`, or the first of `wanted-2`, `wanted-3`, … that no daemon has. Removes stale files of that name,
+    /// and creates the directory if it is missing.
     ///
     /// # Errors
     /// If the directory is not usable, or all suffixes are taken.
@@ -62,10 +62,10 @@ impl Runtime {
         for path in [&file, &socket] {
             remove(path).map_err(|error| failed("remove", path, error))?;
         }
-        Ok(Some(Claim { name, file, socket, _held: held }))
+        Ok(Some(Claim { name, file, socket, _lock: held }))
     }
 
-    /// Where the daemon of this name listens: `NAME.sock`, or a hash of the name where that would be too long.
+    /// The socket path for this name: `NAME.sock`, or a hash of the name where that would be too long.
     fn socket_of(&self, name: &Name) -> Result<PathBuf, RuntimeError> {
         let hash = Digest::of("socket", name.as_str().as_bytes()).to_string();
         [format!("{name}.sock"), format!("{}.sock", &hash[..8])]
@@ -77,12 +77,12 @@ impl Runtime {
 }
 
 impl Claim {
-    /// The name that was free.
+    /// The claimed name, possibly with a suffix.
     pub fn name(&self) -> &Name {
         &self.name
     }
 
-    /// Where to listen.
+    /// The socket path on which the daemon must listen.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
@@ -179,7 +179,7 @@ mod tests {
 
         first.withdraw();
         let listing = runtime.list().unwrap();
-        assert!(listing.live.is_empty() && listing.passed.is_empty(), "{listing:?}");
+        assert!(listing.live.is_empty() && listing.stale.is_empty(), "{listing:?}");
         assert_eq!(runtime.claim(&name("alpha")).unwrap().name().as_str(), "alpha-3", "it stays taken");
 
         drop(first);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_dead_left_is_taken_over() {
+    fn a_claim_removes_the_stale_files_of_a_dead_daemon() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("r"));
         let claim = runtime.claim(&name("alpha")).unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn suffixed_names_are_names() {
+    fn a_suffixed_name_stays_within_the_length_limit() {
         assert_eq!(suffixed(&name("alpha"), 12).as_str(), "alpha-12");
         let long = suffixed(&name(&"n".repeat(63)), 99);
         assert_eq!(long.as_str().len(), 63);

@@ -1,4 +1,4 @@
-//! What a daemon publishes for the programs of its user, and how they read it.
+//! The entry that a daemon publishes, and the listing of all entries.
 
 use super::{ENTRIES_MAX, ENTRY_BYTES_MAX, Runtime, RuntimeError};
 use chinwag_base::{Address, Name, NodeId, OverlayId, OverlayName};
@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 /// `NAME.json`: a daemon that runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The name it was given here, which is the file's.
+    /// The daemon's name on this machine, which is also the file's stem.
     pub name: Name,
-    /// The process.
+    /// The daemon's process id.
     pub pid: u32,
     /// The socket of its API.
     pub socket: PathBuf,
@@ -23,27 +23,27 @@ pub struct Entry {
     /// Its overlay's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overlay_name: Option<OverlayName>,
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
-    /// Where it listens for members.
+    /// The addresses on which the daemon listens for members.
     pub addresses: Vec<Address>,
 }
 
-/// What the directory holds.
+/// The contents of a runtime directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Listing {
     /// The daemons that run, by name.
     pub live: Vec<Entry>,
     /// Files that lead to no daemon.
-    pub passed: Vec<Passed>,
+    pub stale: Vec<StaleFile>,
 }
 
 /// A file that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Passed {
+pub struct StaleFile {
     /// The file's name.
     pub file: String,
-    /// Why, in a few words.
+    /// The reason, in a few words.
     pub why: String,
 }
 
@@ -65,7 +65,7 @@ impl Runtime {
                 Err(why) => why,
             };
             let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            listing.passed.push(Passed { file, why });
+            listing.stale.push(StaleFile { file, why });
         }
         Ok(listing)
     }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_live_daemons_are_listed_and_garbage_is_passed_over() {
+    fn live_daemons_are_listed_and_other_files_are_stale() {
         let (_dir, runtime) = runtime();
         let at = runtime.path().to_owned();
         let write = |file: &str, text: &str| std::fs::write(at.join(file), text).unwrap();
@@ -171,7 +171,7 @@ mod tests {
         let listing = runtime.list().unwrap();
         assert_eq!(listing.live, std::slice::from_ref(&alpha));
         let why: Vec<(&str, &str)> =
-            listing.passed.iter().map(|p| (p.file.as_str(), p.why.as_str())).collect();
+            listing.stale.iter().map(|p| (p.file.as_str(), p.why.as_str())).collect();
         assert_eq!(why.len(), 8, "{why:?}");
         assert!(why.contains(&("beta.json", "its socket refuses")));
         assert!(why.contains(&("dead.json", "process 2147483647 is gone")));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_holds_nothing() {
+    fn a_missing_directory_lists_no_daemons() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Runtime::at(dir.path().join("none")).list().unwrap(), Listing::default());
     }

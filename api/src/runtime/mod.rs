@@ -1,4 +1,4 @@
-//! How programs on one machine find its daemons: a directory for each user, with one small file for each daemon.
+//! Discovery of the daemons on one machine: a directory for each user, with one small file for each daemon.
 //!
 //! The directory is `$CHINWAG_RUNTIME_DIR`, else `$XDG_RUNTIME_DIR/chinwag`, else
 //! `/run/user/UID/chinwag`, else `/tmp/chinwag-UID`. It must belong to the user, with mode 0700. Any other directory is refused, because a process that can write here can make the CLI talk
@@ -12,7 +12,7 @@ mod claim;
 mod entry;
 
 pub use claim::Claim;
-pub use entry::{Entry, Listing, Passed};
+pub use entry::{Entry, Listing, StaleFile};
 
 use crate::failure::{Failure, Kind};
 use chinwag_os::fs::{Access, create_private_dir_all};
@@ -23,17 +23,17 @@ use std::path::{Path, PathBuf};
 
 /// Overrides the directory.
 pub const RUNTIME_DIR_ENV: &str = "CHINWAG_RUNTIME_DIR";
-/// Files of the directory that are looked at; a user runs a few daemons, a lab a few dozen.
+/// The most files that a listing reads; a user runs a few daemons, a lab a few dozen.
 pub const ENTRIES_MAX: usize = 1_024;
 /// Bytes of one entry's file: sixteen addresses and three paths fit many times over.
 pub const ENTRY_BYTES_MAX: u64 = 64 * 1024;
 /// Suffixes tried for a name that is taken: `alpha-2` up to `alpha-99`.
 pub const SUFFIX_MAX: u32 = 99;
 
-/// Why the directory cannot be used.
+/// The reason why the runtime directory can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// It belongs to another user.
+    /// The directory belongs to another user.
     #[error("{} belongs to user {owner}, not to you (user {me})", path.display())]
     Foreign {
         /// The directory.
@@ -43,15 +43,15 @@ pub enum RuntimeError {
         /// The user of this process.
         me: User,
     },
-    /// Its mode lets other users in.
+    /// The directory is accessible to other users.
     #[error("{} is open to other users ({access})", path.display())]
-    Loose {
+    NotPrivate {
         /// The directory.
         path: PathBuf,
-        /// Its permissions.
+        /// The directory's permissions.
         access: Access,
     },
-    /// It is a file or a symbolic link.
+    /// The path is a file or a symbolic link.
     #[error("{} is not a directory", path.display())]
     NotADirectory {
         /// The path.
@@ -63,13 +63,13 @@ pub enum RuntimeError {
         /// The name.
         name: String,
     },
-    /// A socket's path has a limit in every system.
+    /// A socket's path in the directory would exceed the system's limit.
     #[error("the path of a socket in {} would be too long", path.display())]
     PathTooLong {
         /// The directory.
         path: PathBuf,
     },
-    /// Entries are JSON, which can't hold the path of a socket in it.
+    /// The path is not UTF-8, so an entry's JSON can't contain it.
     #[error("the path {} is not valid UTF-8", path.display())]
     NotUtf8 {
         /// The directory.
@@ -91,7 +91,7 @@ impl From<RuntimeError> for Failure {
     fn from(error: RuntimeError) -> Failure {
         let failure = Failure::new(Kind::Permission, error.to_string());
         match error {
-            RuntimeError::Loose { path, access } => failure
+            RuntimeError::NotPrivate { path, access } => failure
                 .because("a program that can write there could pose as your daemon")
                 .hint(access.restrict_command(&path)),
             RuntimeError::Foreign { .. } | RuntimeError::NotADirectory { .. } => failure
@@ -146,12 +146,12 @@ impl Runtime {
         &self.elsewhere
     }
 
-    /// Its path.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Makes the directory where it is missing, for its user alone.
+    /// Creates the directory if it is missing, private to its user.
     ///
     /// # Errors
     /// If it cannot be made, or is not the user's own and closed to others, or its path is not UTF-8.
@@ -189,7 +189,7 @@ impl Runtime {
             return Err(RuntimeError::Foreign { path: path(), owner: access.owner(), me });
         }
         if !access.is_private() {
-            return Err(RuntimeError::Loose { path: path(), access });
+            return Err(RuntimeError::NotPrivate { path: path(), access });
         }
         Ok(true)
     }

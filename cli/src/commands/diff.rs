@@ -23,7 +23,7 @@ pub(crate) struct DiffArgs {
 impl DiffArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let diff = context.client()?.diff(&self.member).await?;
-        let exit = if diff.in_step { Exit::Yes } else { Exit::No };
+        let exit = if diff.in_sync { Exit::Yes } else { Exit::No };
         if context.out.json(&diff)? {
             return Ok(exit);
         }
@@ -50,10 +50,10 @@ impl DiffArgs {
 
 fn summary(diff: &Diff) -> Vec<String> {
     let name = printable(&diff.name);
-    if diff.in_step {
+    if diff.in_sync {
         return vec![format!("{name} has the same state as this daemon: digest {:#}", diff.digest)];
     }
-    if !diff.told {
+    if !diff.clock_known {
         return vec![format!("{name} has not reported its state yet; try again in a moment")];
     }
     let mut lines = Vec::new();
@@ -91,8 +91,8 @@ mod tests {
             name: "gamma".into(),
             id: chinwag_base::NodeId::from_bytes([3; 32]),
             state: MemberState::Alive,
-            in_step: false,
-            told: true,
+            in_sync: false,
+            clock_known: true,
             digest: Default::default(),
             their_digest: None,
             they_lack: 0,
@@ -116,8 +116,8 @@ mod tests {
                 "1 write by alpha is missing here",
             ]
         );
-        assert_eq!(summary(&Diff { in_step: true, ..diff() }).len(), 1);
-        assert!(summary(&Diff { told: false, ..diff() })[0].contains("not reported"));
+        assert_eq!(summary(&Diff { in_sync: true, ..diff() }).len(), 1);
+        assert!(summary(&Diff { clock_known: false, ..diff() })[0].contains("not reported"));
         assert!(summary(&diff())[1].contains("report this"), "equal clocks and unequal state");
     }
 }

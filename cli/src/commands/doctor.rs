@@ -4,7 +4,7 @@ use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, count, list};
 use crate::{daemon, select};
 use chinwag_api::runtime::{Listing, Runtime};
-use chinwag_api::{Client, Doctor, Exit, Failure, Finding, Kind, Verdict};
+use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind};
 use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::
     for finding in findings {
         show(context, finding, width)?;
     }
-    let problems = findings.iter().filter(|finding| finding.verdict.needs_action()).count() as u64;
+    let problems = findings.iter().filter(|finding| finding.status.needs_action()).count() as u64;
     context.out.note(&match problems {
         0 => "No problems found.".to_owned(),
         1 => "1 problem needs attention.".to_owned(),
@@ -106,11 +106,11 @@ pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::
 }
 
 fn show(context: &mut Context, finding: &Finding, width: usize) -> std::io::Result<()> {
-    let (tone, sign) = match finding.verdict {
-        Verdict::Good => (Tone::Good, "✓"),
-        Verdict::Unknown => (Tone::Faint, UNKNOWN),
-        Verdict::Warning => (Tone::Warning, "!"),
-        Verdict::Bad => (Tone::Bad, "✗"),
+    let (tone, sign) = match finding.status {
+        CheckStatus::Good => (Tone::Good, "✓"),
+        CheckStatus::Unknown => (Tone::Faint, UNKNOWN),
+        CheckStatus::Warning => (Tone::Warning, "!"),
+        CheckStatus::Bad => (Tone::Bad, "✗"),
     };
     let sign = context.out.paint(tone, sign);
     let check = printable(&finding.check);
@@ -133,7 +133,7 @@ fn runtime(runtime: &Runtime) -> Finding {
         ),
         Err(error) => {
             let failure = Failure::from(error);
-            let mut finding = Finding::new("runtime", Verdict::Bad, failure.message);
+            let mut finding = Finding::new("runtime", CheckStatus::Bad, failure.message);
             finding.tries = failure.tries;
             if finding.tries.is_empty() {
                 finding.hint("set CHINWAG_RUNTIME_DIR to a directory of your own")
@@ -167,8 +167,8 @@ async fn running(listing: &Listing) -> Vec<Finding> {
             findings.insert(0, Finding::good("daemon", message));
         }
     }
-    if !listing.passed.is_empty() {
-        let files: Vec<String> = listing.passed.iter().map(|passed| passed.file.clone()).collect();
+    if !listing.stale.is_empty() {
+        let files: Vec<String> = listing.stale.iter().map(|stale| stale.file.clone()).collect();
         let message = format!("{} in the runtime directory belong to no running daemon", list(&files));
         findings.push(Finding::unknown("runtime", message));
     }

@@ -4,7 +4,7 @@ use crate::exit::Abort;
 use crate::render::evidence::{conclusion, describe_evidence, latest_incident};
 use crate::render::output::Tone;
 use crate::render::text::{self, Align};
-use chinwag_api::{Clue, ClueKind, Exit, MemberState, human};
+use chinwag_api::{EvidenceEntry, EvidenceKind, Exit, MemberState, human};
 use clap::builder::NonEmptyStringValueParser;
 
 /// Show why a member is alive, suspect, down or gone
@@ -29,9 +29,9 @@ impl ExplainArgs {
             return Ok(Exit::Yes);
         }
         context.out.line(&conclusion(&explained))?;
-        let evidence: &[Clue] =
+        let evidence: &[EvidenceEntry] =
             if self.all { &explained.evidence } else { latest_incident(&explained.evidence) };
-        let rows: Vec<Vec<String>> = evidence.iter().map(|clue| vec![age(clue), what(clue)]).collect();
+        let rows: Vec<Vec<String>> = evidence.iter().map(|entry| vec![age(entry), what(entry)]).collect();
         if rows.is_empty() {
             context.out.note("There is no recent evidence for or against it.")?;
             return Ok(Exit::Yes);
@@ -46,20 +46,20 @@ impl ExplainArgs {
 }
 
 /// The age of the evidence: first and last, if it was seen more than once.
-fn age(clue: &Clue) -> String {
-    let (first, last) = (human::duration_ms(clue.first_ms as f64), human::duration_ms(clue.last_ms as f64));
-    if clue.times < 2 || first == last { last } else { format!("{first} to {last}") }
+fn age(entry: &EvidenceEntry) -> String {
+    let (first, last) = (human::duration_ms(entry.first_ms as f64), human::duration_ms(entry.last_ms as f64));
+    if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 
-fn what(clue: &Clue) -> String {
-    let text = describe_evidence(&clue.what);
-    if clue.times < 2 { text } else { format!("{text}, {} times", text::thousands(clue.times.into())) }
+fn what(entry: &EvidenceEntry) -> String {
+    let text = describe_evidence(&entry.what);
+    if entry.times < 2 { text } else { format!("{text}, {} times", text::thousands(entry.times.into())) }
 }
 
-fn tone(clue: &Clue) -> Option<Tone> {
-    match &clue.what {
-        ClueKind::Accused { state: MemberState::Suspect, .. } => Some(Tone::Warning),
-        ClueKind::Accused { .. } | ClueKind::GivenUp { .. } => Some(Tone::Bad),
+fn tone(entry: &EvidenceEntry) -> Option<Tone> {
+    match &entry.what {
+        EvidenceKind::Accused { state: MemberState::Suspect, .. } => Some(Tone::Warning),
+        EvidenceKind::Accused { .. } | EvidenceKind::SilenceTimeout { .. } => Some(Tone::Bad),
         _ => None,
     }
 }

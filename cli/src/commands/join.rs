@@ -144,7 +144,7 @@ impl JoinArgs {
         };
         // The join has succeeded, whatever happens to this request.
         if let Ok(after) = client.status().await {
-            (reply.members, reply.keys) = (after.in_step.of, after.keys);
+            (reply.members, reply.keys) = (after.in_sync.of, after.keys);
             // An evicted node has joined anew, with another key.
             was_member &= after.id == status.id;
         }
@@ -176,7 +176,7 @@ async fn join_and_catch_up(
     let mut last_progress = Instant::now();
     loop {
         let status = client.status().await?;
-        if status.in_step.members > 1 {
+        if status.in_sync.members > 1 {
             return Ok((reply, true));
         }
         if transfer_bar.update(context, &status) {
@@ -199,11 +199,11 @@ struct TransferBar {
 impl TransferBar {
     /// Updates the bar, and returns whether more cells have arrived.
     fn update(&mut self, context: &Context, status: &Status) -> bool {
-        let Some(coming) = &status.coming else { return false };
-        let bar = self.bar.get_or_insert_with(|| progress::of_cells(context, &coming.from));
-        bar.set_length(coming.of.unwrap_or(0).max(coming.cells));
-        bar.set_position(coming.cells);
-        std::mem::replace(&mut self.cells, coming.cells) != coming.cells
+        let Some(transfer) = &status.transfer else { return false };
+        let bar = self.bar.get_or_insert_with(|| progress::of_cells(context, &transfer.from));
+        bar.set_length(transfer.of.unwrap_or(0).max(transfer.cells));
+        bar.set_position(transfer.cells);
+        std::mem::replace(&mut self.cells, transfer.cells) != transfer.cells
     }
 }
 
@@ -212,11 +212,11 @@ impl TransferBar {
 fn summary(reply: &JoinReply, was_member: bool) -> String {
     let verb = if was_member { "already a member of" } else { "joined" };
     let how = if was_member { ", reconnected" } else { "" };
-    let address = reply.through.address.map(|a| format!(" ({})", a.socket.ip())).unwrap_or_default();
+    let address = reply.inviter.address.map(|a| format!(" ({})", a.socket.ip())).unwrap_or_default();
     format!(
         "{verb} {}{how} through {}{address} in {:.1} s: {}, {}",
         reply.overlay.name,
-        printable(&reply.through.name),
+        printable(&reply.inviter.name),
         reply.after_ms as f64 / 1_000.0,
         text::count(reply.members, "member"),
         text::count(reply.keys, "key")

@@ -4,7 +4,7 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::now_unix_ms;
 use crate::{daemon, select};
-use chinwag_api::client::Heard;
+use chinwag_api::client::EventItem;
 use chinwag_api::event::Level;
 use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent};
 use chinwag_base::key::printable;
@@ -63,7 +63,7 @@ impl LogsArgs {
         let mut events =
             client.events_of(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) }).await?;
         let mut past = Vec::new();
-        while let Heard::Event(event) = events.next().await? {
+        while let EventItem::Event(event) = events.next().await? {
             past.push(event);
         }
         let skipped = if self.follow && self.since.is_none() { past.len().saturating_sub(TAIL) } else { 0 };
@@ -73,14 +73,14 @@ impl LogsArgs {
         }
         loop {
             match events.next().await? {
-                Heard::Event(event) => show(context, &event)?,
-                Heard::Reset(reset) => {
+                EventItem::Event(event) => show(context, &event)?,
+                EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
                         let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
                         context.out.note(&text)?;
                     }
                 }
-                Heard::Ready(_) => {}
+                EventItem::Ready(_) => {}
             }
         }
     }

@@ -2,7 +2,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align, count};
-use chinwag_api::{Exit, Hindrance, MemberState, Reach, ReachMember, human};
+use chinwag_api::{Exit, MemberState, Reach, ReachFailure, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 
@@ -65,7 +65,7 @@ fn summary(reach: &Reach, exit: Exit) -> String {
 fn silent(reach: &Reach) -> Vec<Vec<String>> {
     let line = |member: &ReachMember| {
         let failing =
-            |id: NodeId| reach.answers.iter().filter(|a| a.unheard.iter().any(|u| u.id == id)).count();
+            |id: NodeId| reach.answers.iter().filter(|a| a.unreachable.iter().any(|u| u.id == id)).count();
         let (failing, all) = (failing(member.id), reach.answers.len());
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to it.
@@ -86,14 +86,14 @@ fn pairs(reach: &Reach) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for answer in &reach.answers {
         let by = printable(&answer.name).into_owned();
-        for unheard in answer.unheard.iter().filter(|unheard| has_answered(&unheard.id)) {
-            let of = printable(&unheard.name).into_owned();
-            rows.push(match unheard.why {
-                Hindrance::Silent => {
+        for unreachable in answer.unreachable.iter().filter(|unreachable| has_answered(&unreachable.id)) {
+            let of = printable(&unreachable.name).into_owned();
+            rows.push(match unreachable.why {
+                ReachFailure::Silent => {
                     vec![of, by.clone(), format!("connected, but {by} receives nothing")]
                 }
-                Hindrance::Unconnected => vec![by.clone(), of, "no connection can be opened".to_owned()],
-                Hindrance::Down => vec![of.clone(), by.clone(), format!("{by} has declared {of} down")],
+                ReachFailure::Unconnected => vec![by.clone(), of, "no connection can be opened".to_owned()],
+                ReachFailure::Down => vec![of.clone(), by.clone(), format!("{by} has declared {of} down")],
                 _ => {
                     vec![of, by.clone(), "unknown reason; is this program older than the daemon?".to_owned()]
                 }

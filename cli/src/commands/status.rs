@@ -3,7 +3,7 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
-use chinwag_api::{Exit, InStep, Status, human};
+use chinwag_api::{Exit, Status, SyncCount, human};
 use chinwag_base::key::printable;
 
 /// Show the health of the daemon, its members, its state and its traffic
@@ -63,9 +63,9 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         let keys = text::count(status.conflicts, "key");
         lines.push(format!("         {at_least}{keys} in conflict: chinwag keys --conflicts"));
     }
-    if let Some(coming) = &status.coming {
-        let of = coming.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
-        let (cells, from) = (text::thousands(coming.cells), printable(&coming.from));
+    if let Some(transfer) = &status.transfer {
+        let of = transfer.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
+        let (cells, from) = (text::thousands(transfer.cells), printable(&transfer.from));
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
 
@@ -109,7 +109,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
 
 /// `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
 fn sync_state(status: &Status) -> String {
-    let (InStep { members: in_sync, of }, online) = (status.in_step, status.members.online());
+    let (SyncCount { members: in_sync, of }, online) = (status.in_sync, status.members.online());
     if of <= 1 {
         return "no other members to sync with".to_owned();
     }

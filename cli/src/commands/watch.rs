@@ -4,7 +4,7 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
-use chinwag_api::{Bytes, Change, Exit, Kind, Position, Watched, What};
+use chinwag_api::{AppliedOp, Change, Exit, Kind, Position, WatchItem};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -86,15 +86,15 @@ struct WatchPrinter {
 }
 
 impl WatchPrinter {
-    fn show(&mut self, context: &mut Context, item: Watched) -> Result<(), Abort> {
+    fn show(&mut self, context: &mut Context, item: WatchItem) -> Result<(), Abort> {
         let out = &mut context.out;
         match &item {
-            Watched::Ready(ready) => {
+            WatchItem::Ready(ready) => {
                 self.has_begun = true;
                 self.after = ready.position.clone();
                 out.json(ready)?;
             }
-            Watched::Change(change) => {
+            WatchItem::Change(change) => {
                 if !out.json(change)? {
                     let line = self.widths.line(change, &timestamp_ms(change.at_unix_ms));
                     out.line(&line)?;
@@ -103,13 +103,13 @@ impl WatchPrinter {
                 self.after = change.position.clone().or(self.after.take());
                 self.left = self.left.map(|n| n - 1);
             }
-            Watched::Cell(cell) => {
+            WatchItem::Cell(cell) => {
                 if !out.json(cell)? {
                     let (key, value) = (printable(&cell.key), summary(&cell.content));
                     out.line(&format!("{:12}  now    {key}  {value}", ""))?;
                 }
             }
-            Watched::Reset(reset) => {
+            WatchItem::Reset(reset) => {
                 out.json(reset)?;
                 let text =
                     format!("changes are missing: {}; current values follow", printable(&reset.message));
@@ -144,7 +144,7 @@ impl Widths {
         let name = change.what.name();
         let mut line =
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
-        let is_merge = matches!(change.what, What::Merge { .. });
+        let is_merge = matches!(change.what, AppliedOp::Merge { .. });
         // A merge shows the value that all members read now, which need not be the one that has arrived.
         let label = if is_merge { "concurrent with" } else { "was" };
         let was = (!change.was.is_empty()).then(|| {
@@ -172,15 +172,19 @@ mod tests {
             concurrent,
             ..crate::fixtures::change("greeting", what, "gamma")
         };
-        let set = change(What::Set { value: "hello".into() }, &[], false, 0);
+        let set = change(AppliedOp::Set { value: "hello".into() }, &[], false, 0);
         assert_eq!(widths.line(&set, "T"), "T  set    greeting  \"hello\"  gamma  +0 ms");
-        let merge = change(What::Merge { value: "hi".into() }, &["hello"], true, 63);
+        let merge = change(AppliedOp::Merge { value: "hi".into() }, &["hello"], true, 63);
         assert_eq!(
             widths.line(&merge, "T"),
             "T  merge  greeting  \"hi\"     gamma  +63 ms  concurrent with \"hello\""
         );
-        let incr =
-            change(What::Incr { by: chinwag_api::Count(2), count: chinwag_api::Count(9) }, &[], false, 1);
+        let incr = change(
+            AppliedOp::Incr { by: chinwag_api::Count(2), count: chinwag_api::Count(9) },
+            &[],
+            false,
+            1,
+        );
         assert_eq!(widths.line(&incr, "T"), "T  incr   greeting  9 (+2)   gamma  +1 ms");
     }
 }

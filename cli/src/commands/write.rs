@@ -8,8 +8,8 @@ use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::{key_path, quoted_value};
 use chinwag_api::{
-    Bytes, Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath,
-    Wait, WriteOp, WriteReply, WriteRequest, human,
+    Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath, Wait,
+    WriteOp, WriteReply, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@
 //! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
 
 use super::text::{count, list, only_here, thousands};
-use chinwag_base::mark::{Mark, MarkKind};
+use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
 /// Names in a sentence; more are counted instead.
@@ -28,8 +28,8 @@ pub(crate) struct View {
     pub(crate) problems: Vec<String>,
     /// Whether the observer belongs to no overlay.
     pub(crate) no_overlay: bool,
-    /// `coming` of `status`.
-    pub(crate) coming: Option<Transfer>,
+    /// `transfer` of `status`.
+    pub(crate) transfer: Option<Transfer>,
     /// `keys` of `status`.
     pub(crate) keys: Option<u64>,
     /// `only_here` of `status`.
@@ -72,7 +72,7 @@ pub(crate) struct MemberView {
     #[serde(rename = "self", default)]
     pub(crate) is_self: bool,
     /// The member's health, as a byte.
-    pub(crate) mark: u8,
+    pub(crate) health: u8,
     /// Writes that it lacks.
     #[serde(default)]
     pub(crate) behind: Option<u64>,
@@ -82,10 +82,10 @@ pub(crate) struct MemberView {
 }
 
 impl MemberView {
-    fn kind(&self) -> MarkKind {
-        match Mark::from_byte(self.mark).kind() {
+    fn kind(&self) -> HealthKind {
+        match MemberHealth::from_byte(self.health).kind() {
             // The observer runs, since it answers.
-            MarkKind::Blank if self.is_self => MarkKind::InSync,
+            HealthKind::Blank if self.is_self => HealthKind::InSync,
             kind => kind,
         }
     }
@@ -155,7 +155,7 @@ fn present(view: &View) -> Summary {
     }
     let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
-    } else if let Some(Transfer { from, cells, of }) = &view.coming {
+    } else if let Some(Transfer { from, cells, of }) = &view.transfer {
         let of = of.map(|of| format!(" of {}", thousands(of))).unwrap_or_default();
         (format!("{name} is catching up."), format!("{}{of} values received from {from}.", thousands(*cells)))
     } else {
@@ -169,7 +169,7 @@ fn present(view: &View) -> Summary {
 
 fn past(view: &View, at: &str) -> Summary {
     let observer = view.members.iter().find(|member| member.is_self);
-    if observer.is_none_or(|observer| observer.mark == Mark::BLANK.byte()) {
+    if observer.is_none_or(|observer| observer.health == MemberHealth::BLANK.byte()) {
         return Summary::new("No record of this moment.", format!("{} was not running.", view.name));
     }
     let summary = MembersByHealth::new(view).summary();
@@ -193,9 +193,9 @@ struct MembersByHealth<'a> {
 impl<'a> MembersByHealth<'a> {
     fn new(view: &'a View) -> Self {
         let of = |kind| view.members.iter().filter(|member| member.kind() == kind).collect::<Vec<_>>();
-        let [down, suspect] = [MarkKind::Down, MarkKind::Suspect].map(of);
-        let [silent, behind, stopped] = [MarkKind::Silent, MarkKind::Behind, MarkKind::Stopped].map(of);
-        let agreed = of(MarkKind::InSync).len() + of(MarkKind::Indirect).len();
+        let [down, suspect] = [HealthKind::Down, HealthKind::Suspect].map(of);
+        let [silent, behind, stopped] = [HealthKind::Silent, HealthKind::Behind, HealthKind::Stopped].map(of);
+        let agreed = of(HealthKind::InSync).len() + of(HealthKind::Indirect).len();
         let all = agreed + down.len() + stopped.len() + suspect.len() + silent.len() + behind.len();
         MembersByHealth { view, down, suspect, silent, behind, stopped, agreed, all }
     }
@@ -301,7 +301,7 @@ impl<'a> MembersByHealth<'a> {
         let detail = |member: &&MemberView| {
             let behind = match member.behind {
                 Some(n) if n > 0 => Some(format!("{is} behind by {}", count(n, "write"))),
-                _ => (member.kind() == MarkKind::Behind).then(|| format!("{is} behind")),
+                _ => (member.kind() == HealthKind::Behind).then(|| format!("{is} behind")),
             };
             let down = member
                 .down_in_ms

@@ -1,7 +1,7 @@
 //! Keys, values and changes on one line, escaped for a terminal.
 
 use super::text;
-use chinwag_api::{Bytes, Content, What, human};
+use chinwag_api::{AppliedOp, Bytes, Content, human};
 use chinwag_base::key::printable;
 
 /// A key, or a field of it, for messages: `key[field][field]`.
@@ -36,16 +36,16 @@ pub(crate) fn summary(content: &Content) -> String {
 }
 
 /// The value after a change.
-pub(crate) fn change_value(what: &What) -> String {
+pub(crate) fn change_value(what: &AppliedOp) -> String {
     let value = |value: &Bytes| quoted_value(value);
     match what {
-        What::Set { value: v }
-        | What::Merge { value: v }
-        | What::Add { value: v }
-        | What::Rm { value: v } => value(v),
-        What::Del {} => text::UNKNOWN.into(),
-        What::Enable {} => "on".into(),
-        What::Disable {} => "off".into(),
-        What::Incr { by, count } => format!("{count} ({:+})", by.0),
+        AppliedOp::Set { value: v }
+        | AppliedOp::Merge { value: v }
+        | AppliedOp::Add { value: v }
+        | AppliedOp::Rm { value: v } => value(v),
+        AppliedOp::Del {} => text::UNKNOWN.into(),
+        AppliedOp::Enable {} => "on".into(),
+        AppliedOp::Disable {} => "off".into(),
+        AppliedOp::Incr { by, count } => format!("{count} ({:+})", by.0),
     }
 }

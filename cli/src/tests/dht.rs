@@ -43,8 +43,8 @@ async fn a_missing_record_suggests_a_read_only_command() {
 async fn find_prints_a_summary_and_with_trace_a_timeline() {
     let env = TestEnv::with_daemon(|request| {
         let holders = u64::from(!request.path.contains("nothing"));
-        let verdict = if holders > 0 { DhtVerdict::Holds } else { DhtVerdict::Absent };
-        let asked = vec![asked("alpha", 0, verdict), asked("be\u{1b}[2Jta", 1, DhtVerdict::Late)];
+        let response = if holders > 0 { DhtResponse::Holds } else { DhtResponse::Absent };
+        let asked = vec![asked("alpha", 0, response), asked("be\u{1b}[2Jta", 1, DhtResponse::Late)];
         let unasked = request.path.contains("yet").then(|| "cleo".to_owned()).into_iter().collect();
         let record = "/chinwag/cell/k".into();
         FakeResponse::ok(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })

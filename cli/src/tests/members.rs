@@ -135,10 +135,10 @@ async fn first_succeeds_only_on_the_first_live_member_by_name() {
 
 #[tokio::test]
 async fn explain_prints_the_evidence_as_a_table() {
-    let clue = |first_ms, last_ms, times, what| Clue { first_ms, last_ms, times, what };
-    let found = |by: &str, found: &str| ClueKind::Found { by: by.into(), found: found.into() };
-    let accused = |state, phi| ClueKind::Accused { state, by: "beta".into(), phi };
-    let explained = Explained {
+    let entry = |first_ms, last_ms, times, what| EvidenceEntry { first_ms, last_ms, times, what };
+    let found = |by: &str, found: &str| EvidenceKind::ProbeResult { by: by.into(), found: found.into() };
+    let accused = |state, phi| EvidenceKind::Accused { state, by: "beta".into(), phi };
+    let explained = Explanation {
         member: Member {
             phi: Some(5.1),
             suspected_by: vec!["beta".into()],
@@ -148,13 +148,18 @@ async fn explain_prints_the_evidence_as_a_table() {
         phi_down: 8.0,
         problems: vec![],
         evidence: vec![
-            clue(6_300, 2_100, 4, ClueKind::Unanswered { rto_ms: 120.0 }),
-            clue(6_200, 6_200, 1, ClueKind::Asked { members: vec!["beta".into(), "de\u{1b}lta".into()] }),
-            clue(6_100, 1_200, 3, found("beta", "silent")),
-            clue(6_000, 6_000, 1, found("delta", "refused")),
-            clue(5_000, 5_000, 1, accused(MemberState::Suspect, 1.2)),
-            clue(900, 900, 1, accused(MemberState::Down, 8.0)),
-            clue(20, 20, 1, ClueKind::Alive { incarnation: 4 }),
+            entry(6_300, 2_100, 4, EvidenceKind::Unanswered { rto_ms: 120.0 }),
+            entry(
+                6_200,
+                6_200,
+                1,
+                EvidenceKind::ProbeRequested { members: vec!["beta".into(), "de\u{1b}lta".into()] },
+            ),
+            entry(6_100, 1_200, 3, found("beta", "silent")),
+            entry(6_000, 6_000, 1, found("delta", "refused")),
+            entry(5_000, 5_000, 1, accused(MemberState::Suspect, 1.2)),
+            entry(900, 900, 1, accused(MemberState::Down, 8.0)),
+            entry(20, 20, 1, EvidenceKind::Alive { incarnation: 4 }),
         ],
     };
     let env = TestEnv::with_daemon(move |request| {
@@ -177,10 +182,10 @@ gamma is suspected by beta; down in 1.8 s unless it answers. φ is 5.1; at 8 it 
 
 #[tokio::test]
 async fn an_explanation_begins_with_its_conclusion() {
-    let clue = |last_ms, what| Clue { first_ms: last_ms, last_ms, times: 1, what };
-    let not_reached = |why: &str| clue(900, ClueKind::NotReached { why: why.into() });
-    let earlier = [clue(9_000, ClueKind::Broken), clue(8_000, ClueKind::Answered)];
-    let gone = clue(800, ClueKind::Accused { state: MemberState::Down, by: "beta".into(), phi: 8.0 });
+    let entry = |last_ms, what| EvidenceEntry { first_ms: last_ms, last_ms, times: 1, what };
+    let not_reached = |why: &str| entry(900, EvidenceKind::NotReached { why: why.into() });
+    let earlier = [entry(9_000, EvidenceKind::Broken), entry(8_000, EvidenceKind::Answered)];
+    let gone = entry(800, EvidenceKind::Accused { state: MemberState::Down, by: "beta".into(), phi: 8.0 });
     let offline = Problem { kind: "offline".into(), message: "no answer".into() };
     let down = Member { heard_ms: Some(2_100), ..member("cy", MemberState::Down) };
     let silent = Member { phi: Some(20.6), heard_ms: Some(15_100), ..member("cy", MemberState::Alive) };
@@ -212,7 +217,7 @@ async fn an_explanation_begins_with_its_conclusion() {
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();
-        let explained = Explained { member, phi_down: 8.0, problems, evidence };
+        let explained = Explanation { member, phi_down: 8.0, problems, evidence };
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
         let result = env.chinwag(&["explain", "cy"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));
@@ -225,13 +230,13 @@ async fn an_explanation_begins_with_its_conclusion() {
 #[tokio::test]
 async fn reach_lists_the_pairs_that_cannot_connect() {
     let id = |n: u8| NodeId::from_bytes([n; 32]);
-    let unheard = |name: &str, n, why| Unheard { name: name.into(), id: id(n), why };
-    let answer = |name: &str, n, unheard: Vec<Unheard>| ReachAnswer {
+    let unreachable = |name: &str, n, why| UnreachableMember { name: name.into(), id: id(n), why };
+    let answer = |name: &str, n, unreachable: Vec<UnreachableMember>| ReachAnswer {
         name: name.into(),
         id: id(n),
         after_ms: 1.0,
-        hears: 3 - unheard.len() as u32,
-        unheard,
+        reachable: 3 - unreachable.len() as u32,
+        unreachable,
         more: 0,
     };
     let well = Reach {
@@ -242,19 +247,25 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
     };
     let gone = |name: &str| ReachMember { name: name.into(), id: id(9), state: MemberState::Down };
     let alone = Reach { answers: vec![answer("alpha", 1, vec![])], down: vec![gone("eta")], ..well.clone() };
-    let delta = |why| unheard("delta", 4, why);
-    let mut deaf =
-        answer("be\u{1b}ta", 2, vec![delta(Hindrance::Silent), unheard("gamma", 3, Hindrance::Down)]);
+    let delta = |why| unreachable("delta", 4, why);
+    let mut deaf = answer(
+        "be\u{1b}ta",
+        2,
+        vec![delta(ReachFailure::Silent), unreachable("gamma", 3, ReachFailure::Down)],
+    );
     deaf.more = 1_200;
     let ill = Reach {
         after_ms: 4_000.0,
         answers: vec![
-            answer("alpha", 1, vec![delta(Hindrance::Silent)]),
+            answer("alpha", 1, vec![delta(ReachFailure::Silent)]),
             deaf,
             answer(
                 "gamma",
                 3,
-                vec![unheard("alpha", 1, Hindrance::Silent), unheard("beta", 2, Hindrance::Unconnected)],
+                vec![
+                    unreachable("alpha", 1, ReachFailure::Silent),
+                    unreachable("beta", 2, ReachFailure::Unconnected),
+                ],
             ),
         ],
         missing: vec![ReachMember { name: "delta".into(), id: id(4), state: MemberState::Suspect }],

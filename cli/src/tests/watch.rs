@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_watch_whose_daemon_dies_ends_with_an_error() {
-    let what = What::Set { value: "hello".into() };
+    let what = AppliedOp::Set { value: "hello".into() };
     let change = change("greeting", what, "alpha");
     let ready = to_json(&Ready { name: "alpha".into(), position: None });
     let text = format!("event: ready\ndata: {ready}\n\nevent: change\ndata: {}\n\n", to_json(&change));
@@ -22,7 +22,7 @@ async fn a_watch_whose_daemon_dies_ends_with_an_error() {
 async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     let position = |n: u64| Some(Position(format!("00000000000000a7.{n}")));
     let change = move |value: &str, n| {
-        let what = What::Set { value: value.into() };
+        let what = AppliedOp::Set { value: value.into() };
         Change { position: position(n), ..change("k", what, "alpha") }
     };
     let sse_event = |name: &str, data: String| format!("event: {name}\ndata: {data}\n\n");
@@ -48,7 +48,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
             }
         }
     });
-    let expected =
+    let result =
         env.chinwag(&["watch", "k", "--reconnect", "--count", "3", "--after", "00000000000000a7.2"]).await;
     let line = |value: &str| format!("–  set    k  \"{value}\"  alpha  +0 ms\n");
     let now = "              now    k  7\n";

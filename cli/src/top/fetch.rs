@@ -1,7 +1,7 @@
 //! The requests of `chinwag top`: four small ones a second, and one more for what a screen shows.
 
 use chinwag_api::{
-    Cells, CellsQuery, Client, Explained, Failure, History, LatestWrite, Members, Reach, Status,
+    Cells, CellsQuery, Client, Explanation, Failure, History, LatestWrite, Members, Reach, Status,
 };
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(crate) enum DetailRequest {
 /// The answer to a [`DetailRequest`].
 #[derive(Debug, Clone)]
 pub(crate) enum Detail {
-    Evidence(Box<Explained>),
+    Evidence(Box<Explanation>),
     Keys(Cells),
     Reach(Reach),
 }

@@ -5,7 +5,7 @@ use super::timeline::{SPAN_S, Timeline};
 use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, summarize};
 use chinwag_api::{Digest, Failure, LatestWrite, Member, MemberState, Members, Status};
 use chinwag_base::key::printable;
-use chinwag_base::{Mark, MarkKind, NodeId};
+use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use jiff::{Timestamp, tz::TimeZone};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::cmp::Reverse;
@@ -67,7 +67,7 @@ pub(crate) struct Row<'a> {
     pub(crate) name: String,
     /// Its row of the history.
     pub(crate) recorded: Option<usize>,
-    pub(crate) mark: Mark,
+    pub(crate) health: MemberHealth,
     pub(crate) member: &'a Member,
 }
 
@@ -195,14 +195,14 @@ impl Model {
 
     /// The summary of the displayed moment.
     pub(crate) fn summary(&self) -> Summary {
-        let Status { name, problems, overlay, coming, keys, .. } = &self.status;
+        let Status { name, problems, overlay, transfer, keys, .. } = &self.status;
         let problems = problems.iter().chain(&self.members.problems);
         let member = |member: &Member| {
             let is_live = self.at.is_none();
             MemberView {
                 name: short(&member.name),
                 is_self: member.is_self,
-                mark: self.mark(member).byte(),
+                health: self.health(member).byte(),
                 behind: member.behind.filter(|_| is_live),
                 down_in_ms: member.down_in_ms.filter(|_| is_live),
             }
@@ -213,7 +213,7 @@ impl Model {
             at: self.past().map(|at| self.clock(at, "%H:%M:%S")),
             problems: problems.map(|problem| problem.kind.clone()).collect(),
             no_overlay: overlay.is_none(),
-            coming: coming.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
+            transfer: transfer.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
             keys: Some(*keys),
             only_here: self.status.only_here,
             members: self.members.members.iter().map(member).collect(),
@@ -221,21 +221,23 @@ impl Model {
     }
 
     /// The health of a member at the moment that is shown. Its present state is newer than the history's last second.
-    fn mark(&self, member: &Member) -> Mark {
+    fn health(&self, member: &Member) -> MemberHealth {
         let row = self.timeline.row(&member.id);
         if let Some(at) = self.at {
-            return row.map_or(Mark::BLANK, |row| self.timeline.mark(Some(row), at));
+            return row.map_or(MemberHealth::BLANK, |row| self.timeline.health(Some(row), at));
         }
         let phi = member.phi.unwrap_or_default();
-        let recorded = row.map(|row| self.timeline.mark(Some(row), self.end()));
+        let recorded = row.map(|row| self.timeline.health(Some(row), self.end()));
         match member.state {
-            MemberState::Suspect => Mark::suspect(phi),
-            MemberState::Down => Mark::DOWN,
-            MemberState::Stopped => Mark::STOPPED,
+            MemberState::Suspect => MemberHealth::suspect(phi),
+            MemberState::Down => MemberHealth::DOWN,
+            MemberState::Stopped => MemberHealth::STOPPED,
             MemberState::Alive => match recorded {
-                Some(mark) if (Mark::INDIRECT..Mark::suspect(0.0)).contains(&mark) => mark,
-                _ if member.is_self || member.heard_ms.is_some() => Mark::IN_SYNC,
-                _ => Mark::INDIRECT,
+                Some(health) if (MemberHealth::INDIRECT..MemberHealth::suspect(0.0)).contains(&health) => {
+                    health
+                }
+                _ if member.is_self || member.heard_ms.is_some() => MemberHealth::IN_SYNC,
+                _ => MemberHealth::INDIRECT,
             },
         }
     }
@@ -244,7 +246,7 @@ impl Model {
         Row {
             name: short(&member.name),
             recorded: self.timeline.row(&member.id),
-            mark: self.mark(member),
+            health: self.health(member),
             member,
         }
     }
@@ -258,7 +260,7 @@ impl Model {
         rows.sort_by(|a, b| (!a.member.is_self, &a.name).cmp(&(!b.member.is_self, &b.name)));
         match self.sort {
             Sort::Name if !is_folded => {}
-            Sort::Name | Sort::Worst => rows.sort_by_key(|row| Reverse(row.mark)),
+            Sort::Name | Sort::Worst => rows.sort_by_key(|row| Reverse(row.health)),
             Sort::RoundTrip => rows.sort_by(|a, b| {
                 b.member.rtt_ms.partial_cmp(&a.member.rtt_ms).unwrap_or(std::cmp::Ordering::Equal)
             }),
@@ -269,9 +271,11 @@ impl Model {
         }
         let (from, until) = (self.end().saturating_sub(SPAN_S - 1), self.end() + 1);
         let is_healthy_throughout = |row: &Row<'_>| {
-            let is_well = |mark: Mark| mark.kind() != MarkKind::Stopped && mark <= Mark::IN_SYNC;
-            let was_well = || (from..until).all(|second| is_well(self.timeline.mark(row.recorded, second)));
-            !row.member.is_self && is_well(row.mark) && (row.recorded.is_none() || was_well())
+            let is_well = |health: MemberHealth| {
+                health.kind() != HealthKind::Stopped && health <= MemberHealth::IN_SYNC
+            };
+            let was_well = || (from..until).all(|second| is_well(self.timeline.health(row.recorded, second)));
+            !row.member.is_self && is_well(row.health) && (row.recorded.is_none() || was_well())
         };
         let (healthy, shown) = rows.into_iter().partition(is_healthy_throughout);
         (shown, healthy)
@@ -323,7 +327,7 @@ impl Model {
                 let (rows, _) = self.rows();
                 let selected = rows.iter().find(|row| Some(row.member.id) == self.selected);
                 // Without a choice the member with the worst state is meant.
-                let worst = || rows.iter().filter(|row| !row.member.is_self).max_by_key(|row| row.mark);
+                let worst = || rows.iter().filter(|row| !row.member.is_self).max_by_key(|row| row.health);
                 match selected.or_else(worst).map(|row| row.member.id) {
                     Some(id) => self.open(Screen::Evidence(id)),
                     None => Action::Draw,

@@ -4,7 +4,7 @@ use super::draw::{Palette, draw};
 use super::fetch::{Detail, DetailRequest, Replies};
 use super::model::{Action, Model, Screen};
 use chinwag_api::{Failure, Kind, Members, Reach, Status};
-use chinwag_base::{Mark, NodeId};
+use chinwag_base::{MemberHealth, NodeId};
 use jiff::tz::TimeZone;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -20,12 +20,12 @@ fn id(n: usize) -> NodeId {
 }
 
 /// 900 seconds of health: in sync, except for these ranges of seconds before the end.
-fn marks(faults: &[(Mark, std::ops::Range<usize>)]) -> Vec<u8> {
-    let mut marks = vec![Mark::IN_SYNC.byte(); 900];
-    for (mark, ago) in faults {
-        marks[900 - ago.end..900 - ago.start].fill(mark.byte());
+fn samples(faults: &[(MemberHealth, std::ops::Range<usize>)]) -> Vec<u8> {
+    let mut samples = vec![MemberHealth::IN_SYNC.byte(); 900];
+    for (health, ago) in faults {
+        samples[900 - ago.end..900 - ago.start].fill(health.byte());
     }
-    marks
+    samples
 }
 
 fn base64(bytes: &[u8]) -> Value {
@@ -41,7 +41,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         member.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         member
     };
-    let rows: Vec<Value> = members.iter().map(|(_, _, marks)| base64(marks)).collect();
+    let rows: Vec<Value> = members.iter().map(|(_, _, samples)| base64(samples)).collect();
     let names: Vec<Value> =
         members.iter().enumerate().map(|(n, (name, ..))| json!({"name": name, "id": id(n)})).collect();
     let blank = base64(&[0; 900]);
@@ -54,7 +54,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "version": "0.1.0",
         "overlay": {"name": "home", "id": "555996697583af831e1b6a46084b85e5"},
         "protocol": 1, "uptime_ms": 1, "healthy": true, "members": {"alive": 6, "suspect": 0, "down": 0, "stopped": 0},
-        "keys": 14, "digest": "00000000000000000000000000000000", "in_step": {"members": 6, "of": 6},
+        "keys": 14, "digest": "00000000000000000000000000000000", "in_sync": {"members": 6, "of": 6},
         "gossip": {"queue": 0, "queue_max": 1, "in_bytes_per_s": 1_229.0, "out_bytes_per_s": 1_127.0},
         "addresses": [], "socket": "s", "data": "d",
     });
@@ -85,28 +85,32 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
 
 /// Six members: one is down, one is suspected, and there were incidents before.
 fn with_faults() -> Replies {
-    let down = |ago| (Mark::DOWN, ago);
-    let suspect = |ago| (Mark::suspect(4.9), ago);
+    let down = |ago| (MemberHealth::DOWN, ago);
+    let suspect = |ago| (MemberHealth::suspect(4.9), ago);
     replies(&[
-        ("ada", json!({"phi": null, "rtt_ms": null, "heard_ms": null}), marks(&[])),
+        ("ada", json!({"phi": null, "rtt_ms": null, "heard_ms": null}), samples(&[])),
         (
             "attic",
             json!({"state": "down", "heard_ms": 31_000, "phi": null}),
-            marks(&[down(463..525), down(0..25), suspect(25..31)]),
+            samples(&[down(463..525), down(0..25), suspect(25..31)]),
         ),
-        ("bob", json!({"heard_ms": 10}), marks(&[(Mark::STOPPED, 765..860)])),
+        ("bob", json!({"heard_ms": 10}), samples(&[(MemberHealth::STOPPED, 765..860)])),
         (
             "nas",
             json!({"state": "suspect", "phi": 4.9, "heard_ms": 10_000, "behind": 16, "down_in_ms": 6_100}),
-            marks(&[down(706..720), suspect(0..9)]),
+            samples(&[down(706..720), suspect(0..9)]),
         ),
-        ("pi", json!({}), marks(&[down(463..524), down(600..646)])),
-        ("vps", json!({}), marks(&[down(463..524), suspect(400..403)])),
+        ("pi", json!({}), samples(&[down(463..524), down(600..646)])),
+        ("vps", json!({}), samples(&[down(463..524), suspect(400..403)])),
     ])
 }
 
 fn healthy() -> Replies {
-    replies(&[("ada", json!({}), marks(&[])), ("bob", json!({}), marks(&[])), ("nas", json!({}), marks(&[]))])
+    replies(&[
+        ("ada", json!({}), samples(&[])),
+        ("bob", json!({}), samples(&[])),
+        ("nas", json!({}), samples(&[])),
+    ])
 }
 
 fn model(replies: Replies) -> Model {
@@ -137,7 +141,7 @@ fn frames_match_their_golden_files() {
     let mut past = model(with_faults());
     past.at = Some(NOW - 500);
     let mut lost = model(with_faults());
-    lost.take(Err(Failure::new(Kind::Unreachable, "gone")), NOW + 60);
+    lost.update(Err(Failure::new(Kind::Unreachable, "gone")), NOW + 60);
     for (name, model, width, height) in [
         ("now-120x40", model(with_faults()), 120, 40),
         ("now-80x24", model(with_faults()), 80, 24),
@@ -181,7 +185,10 @@ fn hostile_names_do_not_break_the_layout() {
         "",
     ] {
         let down = json!({"state": "down"});
-        let hostile = replies(&[(name, json!({}), marks(&[])), (name, down, marks(&[(Mark::DOWN, 0..50)]))]);
+        let hostile = replies(&[
+            (name, json!({}), samples(&[])),
+            (name, down, samples(&[(MemberHealth::DOWN, 0..50)])),
+        ]);
         for (width, height) in [(120, 40), (80, 24), (60, 20), (20, 5)] {
             let mut model = model(hostile.clone());
             let frame = frame(&model, width, height);
@@ -249,15 +256,18 @@ fn history_updates_extend_the_timeline_and_leave_gaps_blank() {
     let next = Replies { history: serde_json::from_value(since).unwrap(), ..healthy() };
     model.update(Ok(next.clone()), NOW + 4);
     model.update(Ok(next), NOW + 4);
-    let of = |second| model.timeline.mark(Some(1), second);
-    assert_eq!([of(NOW), of(NOW + 1), of(NOW + 3)], [Mark::IN_SYNC, Mark::BLANK, Mark::DOWN]);
-    assert_eq!((model.timeline.last(), of(NOW - 897)), (Some(NOW + 3), Mark::BLANK));
+    let of = |second| model.timeline.health(Some(1), second);
+    assert_eq!(
+        [of(NOW), of(NOW + 1), of(NOW + 3)],
+        [MemberHealth::IN_SYNC, MemberHealth::BLANK, MemberHealth::DOWN]
+    );
+    assert_eq!((model.timeline.last(), of(NOW - 897)), (Some(NOW + 3), MemberHealth::BLANK));
 }
 
 #[test]
 fn many_healthy_members_share_one_row() {
     let names: Vec<String> = (0..40).map(|n| format!("n{n:02}")).collect();
-    let fault = |n| if n == 7 { marks(&[(Mark::DOWN, 100..120)]) } else { marks(&[]) };
+    let fault = |n| if n == 7 { samples(&[(MemberHealth::DOWN, 100..120)]) } else { samples(&[]) };
     let members: Vec<_> =
         names.iter().enumerate().map(|(n, name)| (name.as_str(), json!({}), fault(n))).collect();
     let frame = frame(&model(replies(&members)), 80, 24);
@@ -270,7 +280,7 @@ fn the_matrix_shows_pairs_that_cannot_reach_each_other() {
     let mut model = model(with_faults());
     press(&mut model, KeyCode::Char('r'));
     let unreachable = |to: usize, name: &str| json!([{"name": name, "id": id(to), "why": "silent"}]);
-    let answer = |n: usize, name: &str, unheard: Value| json!({"name": name, "id": id(n), "after_ms": 1.0, "hears": 2, "unheard": unheard, "more": 0});
+    let answer = |n: usize, name: &str, unreachable: Value| json!({"name": name, "id": id(n), "after_ms": 1.0, "reachable": 2, "unreachable": unreachable, "more": 0});
     let reach: Reach = serde_json::from_value(json!({
         "after_ms": 1500.0, "missing": [], "down": [],
         "answers": [answer(0, "ada", json!([])), answer(4, "pi", unreachable(5, "vps")), answer(5, "vps", unreachable(4, "pi"))],

@@ -1,7 +1,7 @@
 //! The members' recorded health from `GET /v1/history`, and the incidents derived from it.
 
 use chinwag_api::{History, HistoryRows};
-use chinwag_base::{Mark, MarkKind, NodeId};
+use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use std::collections::BTreeMap;
 
 /// The seconds that are kept: a quarter of an hour.
@@ -25,7 +25,7 @@ pub(super) struct Incident {
     /// The members.
     pub(super) names: Vec<String>,
     /// The worst state.
-    pub(super) kind: MarkKind,
+    pub(super) kind: HealthKind,
     /// The first second.
     pub(super) from: u64,
     /// The second after the last one; none while it lasts.
@@ -50,8 +50,8 @@ impl Timeline {
                 let skip = usize::try_from(self.end().saturating_sub(new.from_unix_s)).unwrap_or(usize::MAX);
                 let missing = new.from_unix_s.saturating_sub(self.end()).min(SPAN_S);
                 for _ in 0..missing {
-                    self.seconds.rows.iter_mut().for_each(|row| row.0.push(Mark::BLANK.byte()));
-                    self.seconds.others.0.push(Mark::BLANK.byte());
+                    self.seconds.rows.iter_mut().for_each(|row| row.0.push(MemberHealth::BLANK.byte()));
+                    self.seconds.others.0.push(MemberHealth::BLANK.byte());
                 }
                 for (column, others) in new.columns.iter().zip(&new.others.0).skip(skip) {
                     for (n, row) in self.seconds.rows.iter_mut().enumerate() {
@@ -64,7 +64,7 @@ impl Timeline {
         // A new process has no seconds from before its start. The minutes cover that time.
         let seconds = self.seconds.others.0.len();
         let is_blank =
-            |at: &usize| self.seconds.rows.iter().all(|row| row.0.get(*at).is_none_or(|mark| *mark == 0));
+            |at: &usize| self.seconds.rows.iter().all(|row| row.0.get(*at).is_none_or(|health| *health == 0));
         let unknown = (0..seconds).take_while(is_blank).count() % seconds.max(1);
         let excess = unknown.max(seconds.saturating_sub(SPAN_S as usize));
         self.seconds.from_unix_s += excess as u64;
@@ -94,13 +94,13 @@ impl Timeline {
 
     /// The health of a row in a second. Before the first second, which is lost with each process, it is that of the
     /// minute. Without a row it is the worst of all members that have none.
-    pub(super) fn mark(&self, row: Option<usize>, second: u64) -> Mark {
+    pub(super) fn health(&self, row: Option<usize>, second: u64) -> MemberHealth {
         let of = |rows: &HistoryRows, at: u64| {
             let bytes = match row {
                 Some(row) => &rows.rows.get(row)?.0,
                 None => &rows.others.0,
             };
-            bytes.get(usize::try_from(at).ok()?).copied().map(Mark::from_byte)
+            bytes.get(usize::try_from(at).ok()?).copied().map(MemberHealth::from_byte)
         };
         let found = match second.checked_sub(self.seconds.from_unix_s) {
             Some(at) => of(&self.seconds, at),
@@ -113,15 +113,18 @@ impl Timeline {
     }
 
     /// The worst health of a row from `from` to before `until`.
-    pub(super) fn worst(&self, row: Option<usize>, from: u64, until: u64) -> Mark {
-        (from..until).map(|second| self.mark(row, second)).max().unwrap_or_default()
+    pub(super) fn worst(&self, row: Option<usize>, from: u64, until: u64) -> MemberHealth {
+        (from..until).map(|second| self.health(row, second)).max().unwrap_or_default()
     }
 
     /// The second from `from` to before `until` in which most is wrong, and of several the last.
     pub(super) fn worst_second(&self, from: u64, until: u64) -> u64 {
         let badness = |second: &u64| -> u32 {
-            let marks = (0..self.names.len()).map(|row| self.mark(Some(row), *second));
-            marks.filter(|mark| *mark > Mark::IN_SYNC).map(|mark| u32::from(mark.byte())).sum()
+            let samples = (0..self.names.len()).map(|row| self.health(Some(row), *second));
+            samples
+                .filter(|health| *health > MemberHealth::IN_SYNC)
+                .map(|health| u32::from(health.byte()))
+                .sum()
         };
         (from..until).max_by_key(badness).unwrap_or(from)
     }
@@ -160,16 +163,16 @@ impl Timeline {
     /// one only if the member is found in another state after them.
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
-            MarkKind::Silent | MarkKind::Suspect | MarkKind::Down => Some(MarkKind::Down),
-            MarkKind::Stopped | MarkKind::Behind => Some(kind),
-            MarkKind::Blank | MarkKind::Indirect | MarkKind::InSync => None,
+            HealthKind::Silent | HealthKind::Suspect | HealthKind::Down => Some(HealthKind::Down),
+            HealthKind::Stopped | HealthKind::Behind => Some(kind),
+            HealthKind::Blank | HealthKind::Indirect | HealthKind::InSync => None,
         };
         let mut found: Vec<Incident> = Vec::new();
         // The class of the last sample, and the second after it.
         let (mut last, mut until) = (None, 0);
         for second in now.saturating_sub(SPAN_S - 1)..=now {
-            let kind = self.mark(Some(row), second).kind();
-            if kind == MarkKind::Blank {
+            let kind = self.health(Some(row), second).kind();
+            if kind == HealthKind::Blank {
                 continue;
             }
             let open = found.last_mut().filter(|_| last.is_some());

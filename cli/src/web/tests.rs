@@ -4,7 +4,6 @@ use super::*;
 use chinwag_api::{Client, paths};
 use chinwag_fake::{Fake, FakeRequest, FakeResponse};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -163,7 +162,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
 #[tokio::test]
 async fn only_listed_reads_reach_the_daemon() {
     let server = TestServer::open(false, echo).await;
-    let passed = [
+    let stale = [
         "/v1/status",
         "/v1/members",
         "/v1/history",
@@ -181,10 +180,10 @@ async fn only_listed_reads_reach_the_daemon() {
             continue;
         }
         let answer = server.ask(&endpoint.method, path, "").await;
-        let is_passed = endpoint.method == "GET" && passed.contains(&path);
+        let is_passed = endpoint.method == "GET" && stale.contains(&path);
         assert_eq!(answer.status == 200, is_passed, "{} {path}: {}", endpoint.method, answer.body);
     }
-    for path in passed {
+    for path in stale {
         let path = format!("{path}?limit=3&siblings");
         let answer = server.ask("GET", &path, "").await;
         assert!(answer.body.contains(&format!(r#""path":"{path}""#)), "{path}: {}", answer.body);

@@ -5,7 +5,7 @@ use crate::ops::snapshots;
 use crate::store::data_dir::DataDir;
 use crate::store::dht::{self, ExaminedRecords};
 use crate::store::state::{self, Examined};
-use chinwag_api::{Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind, Verdict};
+use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use std::path::Path;
 
 /// Damaged rows or faults that one finding lists.
@@ -224,7 +224,7 @@ fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
     // The damaged rows explain the difference, and have their own finding.
     if !examined.bad.is_empty() {
         let message = "the daemon still has in memory what is damaged on the disk, until it stops";
-        return Finding::new("live", Verdict::Warning, message).hint(
+        return Finding::new("live", CheckStatus::Warning, message).hint(
             "save it first: chinwag export > FILE, or check that others have it: chinwag members (BEHIND 0)",
         );
     }
@@ -252,63 +252,63 @@ mod tests {
         ReplicaSummary { position: 3, clock: Digest::EMPTY, state: Digest::EMPTY, keys: 1 }
     }
 
-    fn check(examined: Examined, live: ReplicaSummary) -> (bool, Vec<(String, Verdict)>) {
+    fn check(examined: Examined, live: ReplicaSummary) -> (bool, Vec<(String, CheckStatus)>) {
         let check =
             report_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
-        assert!(check.findings.iter().all(|f| !f.verdict.needs_action() || !f.tries.is_empty()));
-        (check.healthy, check.findings.into_iter().map(|f| (f.check, f.verdict)).collect())
+        assert!(check.findings.iter().all(|f| !f.status.needs_action() || !f.tries.is_empty()));
+        (check.healthy, check.findings.into_iter().map(|f| (f.check, f.status)).collect())
     }
 
-    fn finding(name: &str, verdict: Verdict) -> (String, Verdict) {
+    fn finding(name: &str, verdict: CheckStatus) -> (String, CheckStatus) {
         (name.to_owned(), verdict)
     }
 
     #[test]
     fn a_store_that_matches_is_healthy() {
-        let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, Verdict::Good));
+        let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, CheckStatus::Good));
         assert_eq!(check(healthy_store(), live()), (true, good.to_vec()));
     }
 
     #[test]
     fn each_mismatch_is_reported() {
-        let bad = |examined: Examined, live: ReplicaSummary, finding: (String, Verdict)| {
+        let bad = |examined: Examined, live: ReplicaSummary, finding: (String, CheckStatus)| {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
         };
         bad(
             Examined { bad: vec!["k: wrong".into()], ..healthy_store() },
             live(),
-            finding("rows", Verdict::Bad),
+            finding("rows", CheckStatus::Bad),
         );
-        bad(Examined { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", Verdict::Bad));
+        bad(Examined { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", CheckStatus::Bad));
         let counts = CheckedStore { unrepaired: 1, ..healthy_store().counts };
-        bad(Examined { counts, ..healthy_store() }, live(), finding("repair", Verdict::Warning));
+        bad(Examined { counts, ..healthy_store() }, live(), finding("repair", CheckStatus::Warning));
         bad(
             Examined { checkpoint_agrees: Some(false), ..healthy_store() },
             live(),
-            finding("cells", Verdict::Bad),
+            finding("cells", CheckStatus::Bad),
         );
         let audit = Audit { faults: vec![Fault::Clock], ..healthy_store().audit };
-        bad(Examined { audit, ..healthy_store() }, live(), finding("cells", Verdict::Bad));
-        bad(healthy_store(), ReplicaSummary { position: 4, ..live() }, finding("live", Verdict::Bad));
-        bad(healthy_store(), ReplicaSummary { keys: 2, ..live() }, finding("live", Verdict::Bad));
+        bad(Examined { audit, ..healthy_store() }, live(), finding("cells", CheckStatus::Bad));
+        bad(healthy_store(), ReplicaSummary { position: 4, ..live() }, finding("live", CheckStatus::Bad));
+        bad(healthy_store(), ReplicaSummary { keys: 2, ..live() }, finding("live", CheckStatus::Bad));
         bad(
             healthy_store(),
             ReplicaSummary { state: Digest::of("test", b""), ..live() },
-            finding("live", Verdict::Bad),
+            finding("live", CheckStatus::Bad),
         );
         bad(
             healthy_store(),
             ReplicaSummary { clock: Digest::of("test", b""), ..live() },
-            finding("live", Verdict::Bad),
+            finding("live", CheckStatus::Bad),
         );
     }
 
     #[test]
     fn damaged_records_are_reported() {
-        let verdict = |dht: RecordsResult| records_finding(&dht).verdict;
+        let verdict = |dht: RecordsResult| records_finding(&dht).status;
         let bad = ExaminedRecords { bad: vec!["a blob".into()], ..ExaminedRecords::default() };
-        assert_eq!((verdict(Ok(bad)), verdict(Err("no".into()))), (Verdict::Bad, Verdict::Bad));
+        assert_eq!((verdict(Ok(bad)), verdict(Err("no".into()))), (CheckStatus::Bad, CheckStatus::Bad));
         let counts = CheckedRecords { rows: 2, blobs: 1, blobs_read: true, ..Default::default() };
         let finding = records_finding(&Ok(ExaminedRecords { counts, ..Default::default() }));
         assert!(finding.message.ends_with("each blob matches its hash"), "{finding:?}");

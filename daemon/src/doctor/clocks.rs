@@ -4,7 +4,7 @@
 //! the majority decides.
 
 use crate::net::transport::ClockOffset;
-use chinwag_api::{Finding, Verdict, human};
+use chinwag_api::{CheckStatus, Finding, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;
 
@@ -59,7 +59,8 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
             n => (format!("{clocks}; {n} other members agree with it"), first.as_str()),
         }
     };
-    let verdict = if min_offset_ms(worst) > SEVERE_OFFSET_MS { Verdict::Bad } else { Verdict::Warning };
+    let verdict =
+        if min_offset_ms(worst) > SEVERE_OFFSET_MS { CheckStatus::Bad } else { CheckStatus::Warning };
     Finding::new("clock", verdict, message).hint(format!("timedatectl set-ntp true, on {machine}"))
 }
 
@@ -87,22 +88,22 @@ fn describe_offset(offset: &ClockOffset) -> String {
 mod tests {
     use super::*;
 
-    fn summarize(readings: &[(&str, i64, Option<u64>)]) -> (Verdict, String) {
+    fn summarize(readings: &[(&str, i64, Option<u64>)]) -> (CheckStatus, String) {
         let age = Duration::from_secs(60);
         let reading = |&(name, ahead_ms, error_ms): &(&str, _, _)| {
             (name.to_owned(), ClockOffset { ahead_ms, error_ms, age })
         };
         let finding = compare(&readings.iter().map(reading).collect::<Vec<_>>());
-        assert_eq!(finding.verdict.needs_action(), !finding.tries.is_empty(), "{finding:?}");
+        assert_eq!(finding.status.needs_action(), !finding.tries.is_empty(), "{finding:?}");
         let tries = if finding.tries.is_empty() { String::new() } else { format!(" | {}", finding.tries[0]) };
-        (finding.verdict, finding.message + &tries)
+        (finding.status, finding.message + &tries)
     }
 
     #[test]
     fn a_difference_within_the_error_of_the_measurement_is_no_problem() {
-        assert_eq!(summarize(&[]).0, Verdict::Unknown);
-        assert_eq!(summarize(&[("beta", -120, Some(3))]).0, Verdict::Good);
-        assert_eq!(summarize(&[("beta", 900, Some(600))]).0, Verdict::Good);
+        assert_eq!(summarize(&[]).0, CheckStatus::Unknown);
+        assert_eq!(summarize(&[("beta", -120, Some(3))]).0, CheckStatus::Good);
+        assert_eq!(summarize(&[("beta", 900, Some(600))]).0, CheckStatus::Good);
     }
 
     #[test]
@@ -111,21 +112,21 @@ mod tests {
         for (readings, verdict, expected) in [
             (
                 &[("beta", 7_200_000, Some(3))][..],
-                Verdict::Bad,
+                CheckStatus::Bad,
                 format!(
                     "beta's clock is 2h00m ahead of this one; one of the two is wrong | {ntp} the machine that is wrong"
                 ),
             ),
             (
                 &[("beta", -2_000, None), ("gamma", 3, Some(1))],
-                Verdict::Warning,
+                CheckStatus::Warning,
                 format!(
                     "beta's clock is 2.0 s behind this one; one other member agrees with it | {ntp} beta"
                 ),
             ),
             (
                 &[("beta", -2_000, None), ("gamma", -2_100, Some(1))],
-                Verdict::Warning,
+                CheckStatus::Warning,
                 format!(
                     "this machine's clock is 2.1 s ahead of those of all 2 other members | {ntp} this machine"
                 ),
@@ -137,7 +138,7 @@ mod tests {
                     ("delta", 0, None),
                     ("eta", 1, None),
                 ],
-                Verdict::Bad,
+                CheckStatus::Bad,
                 format!(
                     "gamma's clock is 2h00m ahead of this one, beta's clock is 2.0 s behind this one; 2 other members agree with it | {ntp} gamma"
                 ),
@@ -145,6 +146,6 @@ mod tests {
         ] {
             assert_eq!(summarize(readings), (verdict, expected));
         }
-        assert_eq!(summarize(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, Verdict::Bad);
+        assert_eq!(summarize(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, CheckStatus::Bad);
     }
 }

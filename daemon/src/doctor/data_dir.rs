@@ -107,7 +107,7 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
     for why in &failure.because {
         message += &format!("; {why}");
     }
-    let mut finding = Finding::new(check, chinwag_api::Verdict::Bad, message);
+    let mut finding = Finding::new(check, chinwag_api::CheckStatus::Bad, message);
     finding.tries.clone_from(&failure.tries);
     if finding.tries.is_empty() {
         finding = finding.hint("restore it from a backup, or use a new data directory: --data DIR");
@@ -238,7 +238,7 @@ fn root(data_dir: &DataDir, overlay: OverlayId) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Verdict;
+    use chinwag_api::CheckStatus;
     use chinwag_base::{Grant, Keypair, Role};
     use chinwag_os::clock;
     use std::os::unix::fs::PermissionsExt as _;
@@ -272,17 +272,17 @@ mod tests {
         let findings = examine_data_dir(&at);
         assert_eq!(names(), before);
         for check in ["data", "key", "grant", "root", "disk"] {
-            assert_eq!(find(&findings, check).verdict, Verdict::Good, "{findings:#?}");
+            assert_eq!(find(&findings, check).status, CheckStatus::Good, "{findings:#?}");
         }
         assert!(find(&findings, "grant").message.contains("admin of home"), "{findings:#?}");
-        assert!(findings.iter().all(|f| !f.verdict.needs_action() || !f.tries.is_empty()));
+        assert!(findings.iter().all(|f| !f.status.needs_action() || !f.tries.is_empty()));
     }
 
     #[test]
     fn a_locked_data_dir_can_be_examined() {
         let (_dir, at) = data_dir_with_overlay();
         let _in_use = DataDir::open(&at).unwrap();
-        assert_eq!(find(&examine_data_dir(&at), "key").verdict, Verdict::Good);
+        assert_eq!(find(&examine_data_dir(&at), "key").status, CheckStatus::Good);
     }
 
     #[test]
@@ -295,12 +295,12 @@ mod tests {
         for (file, check) in [("identity.key", "key"), ("root.key", "root"), ("gateway.key", "gateway")] {
             chmod(file, 0o644);
             let finding = find(&examine_data_dir(&at), check);
-            assert_eq!(finding.verdict, Verdict::Bad, "{finding:?}");
+            assert_eq!(finding.status, CheckStatus::Bad, "{finding:?}");
             assert!(finding.message.contains("mode 644"), "{finding:?}");
             assert_eq!(finding.tries, [format!("chmod 600 {}", at.join(file).display())]);
             chmod(file, 0o600);
             let after = examine_data_dir(&at);
-            assert!(after.iter().all(|f| f.check != check || f.verdict == Verdict::Good), "{after:?}");
+            assert!(after.iter().all(|f| f.check != check || f.status == CheckStatus::Good), "{after:?}");
         }
         chmod("", 0o777);
         assert_eq!(
@@ -325,10 +325,10 @@ mod tests {
     fn a_missing_directory_is_unknown_and_a_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let missing = examine_data_dir(&dir.path().join("missing"));
-        assert_eq!((missing.len(), missing[0].verdict), (1, Verdict::Unknown));
+        assert_eq!((missing.len(), missing[0].status), (1, CheckStatus::Unknown));
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();
-        assert_eq!(examine_data_dir(&file)[0].verdict, Verdict::Bad);
+        assert_eq!(examine_data_dir(&file)[0].status, CheckStatus::Bad);
         assert!(fsync_median(&file).is_err(), "the measurement can fail");
     }
 
@@ -338,8 +338,8 @@ mod tests {
         let credentials =
             Credentials { name: "home".parse().unwrap(), grant: Grant::by_root(&root, node, Role::Member) };
         let good = examine_grant(&credentials, node);
-        assert_eq!((good.verdict, good.message.as_str()), (Verdict::Good, "member of home"));
+        assert_eq!((good.status, good.message.as_str()), (CheckStatus::Good, "member of home"));
         let foreign = examine_grant(&credentials, root.id());
-        assert!(foreign.verdict == Verdict::Bad && !foreign.tries.is_empty(), "{foreign:?}");
+        assert!(foreign.status == CheckStatus::Bad && !foreign.tries.is_empty(), "{foreign:?}");
     }
 }

@@ -92,25 +92,25 @@ impl Database {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Verdict;
+    use chinwag_api::CheckStatus;
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn a_database_that_other_users_can_read_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let verdicts = || examine(dir.path()).iter().map(|f| f.verdict).collect::<Vec<_>>();
-        assert_eq!(verdicts(), [Verdict::Unknown; 2]);
+        let verdicts = || examine(dir.path()).iter().map(|f| f.status).collect::<Vec<_>>();
+        assert_eq!(verdicts(), [CheckStatus::Unknown; 2]);
         for database in &DATABASES {
             let path = dir.path().join(database.file);
             fs::write(&path, "x").unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
             let findings = examine(dir.path());
             let finding = findings.iter().find(|f| f.check == database.check).unwrap();
-            assert_eq!(finding.verdict, Verdict::Bad, "{finding:?}");
+            assert_eq!(finding.status, CheckStatus::Bad, "{finding:?}");
             assert_eq!(finding.tries, [format!("chmod 600 {}", path.display())]);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         }
-        assert_eq!(verdicts(), [Verdict::Good; 3]);
+        assert_eq!(verdicts(), [CheckStatus::Good; 3]);
     }
 
     #[test]
@@ -118,9 +118,9 @@ mod tests {
         for (database, limit) in
             DATABASES.iter().filter_map(|database| Some((database, database.limit.as_ref()?)))
         {
-            assert_eq!(database.examine_size(limit.bytes as u64 / 2).verdict, Verdict::Good);
+            assert_eq!(database.examine_size(limit.bytes as u64 / 2).status, CheckStatus::Good);
             let filling = database.examine_size(limit.bytes as u64 / 2 + 1);
-            assert!(filling.verdict == Verdict::Warning && !filling.tries.is_empty(), "{filling:?}");
+            assert!(filling.status == CheckStatus::Warning && !filling.tries.is_empty(), "{filling:?}");
         }
     }
 }

@@ -30,16 +30,16 @@ fn file_limit(limit: Option<u64>, open: Option<u64>) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Verdict;
+    use chinwag_api::CheckStatus;
 
     #[test]
     fn a_low_file_limit_is_a_warning_with_a_sufficient_value() {
         let few = file_limit(Some(256), Some(30));
-        assert_eq!(few.verdict, Verdict::Warning);
+        assert_eq!(few.status, CheckStatus::Warning);
         assert!(few.message.contains("up to 256 files can be open, 30 are open"), "{few:?}");
         assert_eq!(few.tries[0], "ulimit -n 1024");
-        assert_eq!(file_limit(Some(1_024), None).verdict, Verdict::Good);
-        assert_eq!(file_limit(None, None).verdict, Verdict::Good);
+        assert_eq!(file_limit(Some(1_024), None).status, CheckStatus::Good);
+        assert_eq!(file_limit(None, None).status, CheckStatus::Good);
         assert_eq!(examine_limits().len(), 1);
     }
 }

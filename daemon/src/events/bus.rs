@@ -306,7 +306,7 @@ impl EventBus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::What;
+    use chinwag_api::AppliedOp;
 
     fn event() -> NodeEvent {
         let fields = serde_json::Map::new();
@@ -318,12 +318,12 @@ mod tests {
             at_unix_ms: 1,
             key: "k".into(),
             field: Vec::new(),
-            what: What::Set { value: value.into() },
+            what: AppliedOp::Set { value: value.into() },
             origin: "alpha".into(),
             age_ms: 0,
             was: Vec::new(),
             concurrent: false,
-            beside: Vec::new(),
+            other_kinds: Vec::new(),
             position: None,
         };
         bus.publish_changes(Some(change));
@@ -337,7 +337,7 @@ mod tests {
         let item = std::iter::from_fn(|| subscription.try_next());
         let text = |item: Result<EncodedEvent, Missed>| match item {
             Ok(item) => match serde_json::from_str::<Change>(item.json()).unwrap().what {
-                What::Set { value } => value.as_text().unwrap().to_owned(),
+                AppliedOp::Set { value } => value.as_text().unwrap().to_owned(),
                 other => panic!("{other:?}"),
             },
             Err(Missed(count)) => format!("missed {count}"),

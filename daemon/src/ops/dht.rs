@@ -131,7 +131,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
     Ok(DhtFound {
         record: String::from_utf8_lossy(&replies.key.to_bytes()).into_owned(),
         owners: replies.owners as u64,
-        holders: replies.trace.iter().filter(|asked| asked.verdict.holds()).count() as u64,
+        holders: replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64,
         took_ms: replies.took_ms,
         asked: replies.trace,
         unasked: replies.unasked,

@@ -27,8 +27,8 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
             writes: *writes,
         });
         Ok(Diff {
-            in_step: diff.in_step,
-            told: diff.told,
+            in_sync: diff.in_step,
+            clock_known: diff.told,
             digest: node.gossip().replica().digest(),
             their_digest: diff.digest,
             they_lack: diff.they_lack,

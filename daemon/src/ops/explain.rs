@@ -4,13 +4,13 @@ use super::member_name::resolve;
 use super::members::{describe, former_members, isolation_problem, member_state, peer_views};
 use crate::engine::State;
 use crate::events::Reporter;
-use chinwag_api::{Clue, ClueKind, Explained, Failure, Kind, Member};
+use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member};
 use chinwag_base::{Moment, address};
 use chinwag_membership::{DialFailure, Evidence, Found, Noted};
 use chinwag_node::Node;
 
 /// Returns the state of the member `name`, and the evidence for it.
-pub(crate) async fn explain(state: &State, name: String) -> Result<Explained, Failure> {
+pub(crate) async fn explain(state: &State, name: String) -> Result<Explanation, Failure> {
     let engine = state.member_engine().await?;
     let connections = engine.gauges().connections;
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
@@ -32,22 +32,22 @@ fn no_longer_a_member(node: &Node, name: &str) -> Option<Failure> {
     Some(Failure::new(Kind::NoSuchMember, message).hint("chinwag members --all"))
 }
 
-fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) -> Explained {
+fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) -> Explanation {
     let membership = node.membership();
     let evidence =
         membership.evidence(&member.id).map(|entry| describe_evidence(reporter, now, entry)).collect();
     // A member on this machine responds even if the machine is offline.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
     let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
-    Explained { phi_down: membership.phi_down(), problems, evidence, member }
+    Explanation { phi_down: membership.phi_down(), problems, evidence, member }
 }
 
-fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> Clue {
+fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> EvidenceEntry {
     let ago = |moment: Moment| now.since(moment).as_millis() as u64;
     let what = match &entry.evidence {
-        Evidence::Unanswered { rto } => ClueKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
-        Evidence::Broken => ClueKind::Broken,
-        Evidence::NotReached(why) => ClueKind::NotReached {
+        Evidence::Unanswered { rto } => EvidenceKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
+        Evidence::Broken => EvidenceKind::Broken,
+        Evidence::NotReached(why) => EvidenceKind::NotReached {
             why: match why {
                 DialFailure::Refused => "refused",
                 DialFailure::TimedOut => "timed_out",
@@ -56,27 +56,29 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> Clue {
             }
             .to_owned(),
         },
-        Evidence::Asked(ids) => ClueKind::Asked { members: ids.iter().map(|id| reporter.name(id)).collect() },
-        Evidence::Found { by, found } => ClueKind::Found {
+        Evidence::Asked(ids) => {
+            EvidenceKind::ProbeRequested { members: ids.iter().map(|id| reporter.name(id)).collect() }
+        }
+        Evidence::Found { by, found } => EvidenceKind::ProbeResult {
             by: reporter.name(by),
             found: match found {
-                Found::Life => "life",
+                Found::Life => "alive",
                 Found::Silent => "silent",
                 Found::Refused => "refused",
             }
             .to_owned(),
         },
-        Evidence::Told { by, phi } => ClueKind::Told { by: reporter.name(by), phi: *phi },
+        Evidence::Told { by, phi } => EvidenceKind::ReportedDown { by: reporter.name(by), phi: *phi },
         Evidence::Accused { state: of, by, phi } => {
-            ClueKind::Accused { state: member_state(*of), by: reporter.name(by), phi: *phi }
+            EvidenceKind::Accused { state: member_state(*of), by: reporter.name(by), phi: *phi }
         }
-        Evidence::GivenUp { silent } => ClueKind::GivenUp { silent_ms: silent.as_millis() as u64 },
-        Evidence::Voided => ClueKind::Voided,
-        Evidence::Offline => ClueKind::Offline,
-        Evidence::Answered => ClueKind::Answered,
-        Evidence::Alive(incarnation) => ClueKind::Alive { incarnation: incarnation.get() },
-        Evidence::Vouched => ClueKind::Vouched,
-        Evidence::Stopped => ClueKind::Stopped,
+        Evidence::GivenUp { silent } => EvidenceKind::SilenceTimeout { silent_ms: silent.as_millis() as u64 },
+        Evidence::Voided => EvidenceKind::LocalStall,
+        Evidence::Offline => EvidenceKind::Offline,
+        Evidence::Answered => EvidenceKind::Answered,
+        Evidence::Alive(incarnation) => EvidenceKind::Alive { incarnation: incarnation.get() },
+        Evidence::Vouched => EvidenceKind::ReportedAlive,
+        Evidence::Stopped => EvidenceKind::Stopped,
     };
-    Clue { first_ms: ago(entry.first), last_ms: ago(entry.last), times: entry.times, what }
+    EvidenceEntry { first_ms: ago(entry.first), last_ms: ago(entry.last), times: entry.times, what }
 }

@@ -13,7 +13,7 @@ use crate::events::{EventSink, LogEvent};
 use crate::net::transport::Redeemed;
 use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, JoinReply, JoinRequest, Kind, Through, text_file};
+use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, text_file};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
 use chinwag_os::clock;
 use redeem::{identify_inviter, redeem};
@@ -128,7 +128,7 @@ impl Join<'_> {
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
         Ok(JoinReply {
             overlay: overlay::describe(overlay::require_overlay(&engine)?),
-            through: Through { name, address },
+            inviter: Inviter { name, address },
             after_ms: self.started.elapsed().as_millis() as u64,
             members: stats.in_sync.of,
             keys: stats.keys,

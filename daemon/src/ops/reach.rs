@@ -3,7 +3,7 @@
 use super::members::summarize;
 use crate::engine::{EngineError, State};
 use crate::events::Reporter;
-use chinwag_api::{Failure, Hindrance, Reach, ReachAnswer, Unheard};
+use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
 use chinwag_base::{Moment, NodeId};
 use chinwag_membership::{self as membership, Report};
 use chinwag_node::{Node, Reply};
@@ -36,7 +36,7 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
         }
         let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
         let answers = reached.reports.into_iter().map(|(mut report, after)| {
-            report.unheard.retain(|unheard| is_participant(&unheard.id));
+            report.unheard.retain(|unreachable| is_participant(&unreachable.id));
             to_answer(reporter, report, after)
         });
         let mut answers: Vec<ReachAnswer> = answers.collect();
@@ -47,21 +47,21 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
 }
 
 fn to_answer(reporter: &Reporter, report: Report, after: Duration) -> ReachAnswer {
-    let unheard = report.unheard.into_iter().map(|unheard| Unheard {
-        name: reporter.name(&unheard.id),
-        id: unheard.id,
-        why: match unheard.why {
-            membership::Hindrance::Silent => Hindrance::Silent,
-            membership::Hindrance::Unconnected => Hindrance::Unconnected,
-            membership::Hindrance::Down => Hindrance::Down,
+    let unreachable = report.unheard.into_iter().map(|unreachable| UnreachableMember {
+        name: reporter.name(&unreachable.id),
+        id: unreachable.id,
+        why: match unreachable.why {
+            membership::Hindrance::Silent => ReachFailure::Silent,
+            membership::Hindrance::Unconnected => ReachFailure::Unconnected,
+            membership::Hindrance::Down => ReachFailure::Down,
         },
     });
     ReachAnswer {
         name: reporter.name(&report.by),
         id: report.by,
         after_ms: after.as_secs_f64() * 1_000.0,
-        hears: report.heard,
-        unheard: unheard.collect(),
+        reachable: report.heard,
+        unreachable: unreachable.collect(),
         more: report.more,
     }
 }

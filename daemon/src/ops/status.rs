@@ -9,7 +9,7 @@ use crate::net::transport::admission::Admission;
 use chinwag_api::human;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
-    Coming, Counts, DhtStatus, Failure, Gossip, Health, InStep, Phi, Problem, Status, Version,
+    Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, StateTransfer, Status, SyncCount, Version,
 };
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use chinwag_base::{Digest, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
@@ -63,9 +63,9 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         keys: stats.keys,
         conflicts: stats.conflicts,
         digest: stats.digest,
-        in_step: stats.in_sync,
+        in_sync: stats.in_sync,
         only_here: stats.unreplicated_writes,
-        coming: stats.transfer,
+        transfer: stats.transfer,
         gossip: Gossip {
             queue: stats.queued_entries,
             queue_max: STAGED_ENTRIES_MAX as u64,
@@ -89,11 +89,11 @@ pub(crate) struct NodeStats {
     pub(crate) keys: u64,
     pub(crate) conflicts: u64,
     pub(crate) digest: Digest,
-    pub(crate) in_sync: InStep,
+    pub(crate) in_sync: SyncCount,
     /// Local writes that no other member has acknowledged.
     pub(crate) unreplicated_writes: u64,
     /// The incoming state transfer, if one is running.
-    pub(crate) transfer: Option<Coming>,
+    pub(crate) transfer: Option<StateTransfer>,
     pub(crate) queued_entries: u64,
     pub(crate) dht: DhtStatus,
     /// Members that don't respond, and that no other member can probe for us.
@@ -110,7 +110,7 @@ impl NodeStats {
         let me = node.membership().me();
         let peers = peer_views(node);
         let mut members = Counts::default();
-        let mut in_sync = InStep { members: 1, of: 0 };
+        let mut in_sync = SyncCount { members: 1, of: 0 };
         let mut phi_highest: Option<Phi> = None;
         let mut unresponsive = Vec::new();
         for member in node.membership().members(now) {
@@ -155,7 +155,7 @@ impl NodeStats {
             digest: replica.digest(),
             in_sync,
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
-            transfer: node.gossip().coming().map(|transfer| Coming {
+            transfer: node.gossip().coming().map(|transfer| StateTransfer {
                 from: reporter.name(&transfer.from),
                 cells: transfer.cells as u64,
                 of: transfer.of.map(|of| of as u64),

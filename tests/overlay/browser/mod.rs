@@ -9,7 +9,7 @@ use crate::support::{Daemon, Ground, PATIENCE, set};
 use chinwag_api::paths;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
-use chinwag_fake::{Asked, Fake, Says};
+use chinwag_fake::{Fake, FakeRequest, FakeResponse};
 use driver::Browser;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::{Value, json};
@@ -192,7 +192,7 @@ async fn never_takes_text_for_markup(browser: &mut Browser, ground: &Ground, dae
     let escaped = json!(name).to_string();
     let relay = Fake::listen(&ground.path().join("relay.sock"), move |asked| {
         let (status, body) = relayed(&socket, asked);
-        Says::Reply(status, body.replace(r#""beta""#, &escaped))
+        FakeResponse::Reply(status, body.replace(r#""beta""#, &escaped))
     });
     let web = Served::start(ground, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
@@ -217,7 +217,7 @@ async fn never_takes_text_for_markup(browser: &mut Browser, ground: &Ground, dae
 }
 
 /// What a daemon replies to a `GET`.
-fn relayed(socket: &Path, asked: &Asked) -> (u16, String) {
+fn relayed(socket: &Path, asked: &FakeRequest) -> (u16, String) {
     let mut stream = UnixStream::connect(socket).unwrap();
     write!(stream, "{} {} HTTP/1.0\r\nhost: x\r\n\r\n", asked.method, asked.path).unwrap();
     let mut reply = String::new();

@@ -124,7 +124,7 @@ async fn is_found_by_reach(daemon: &Daemon, ends: [&str; 2]) {
     let reach = daemon.client.reach().await.unwrap();
     assert_eq!((reach.answers.len(), &reach.missing[..]), (NAMES.len(), &[][..]), "{reach:?}");
     let unheard = |answer: &ReachAnswer| {
-        answer.unheard.iter().map(|u| [answer.name.clone(), u.name.clone()]).collect::<Vec<_>>()
+        answer.unreachable.iter().map(|u| [answer.name.clone(), u.name.clone()]).collect::<Vec<_>>()
     };
     let pairs: Vec<_> = reach.answers.iter().flat_map(unheard).collect();
     let is_theirs = |pair: &[String; 2]| ends.iter().all(|end| pair.iter().any(|name| name == end));

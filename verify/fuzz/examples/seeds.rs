@@ -528,7 +528,7 @@ fn json() {
     let joined = chinwag_api::JoinReply {
         unsent: None,
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
-        through: chinwag_api::Through { name: "ada".into(), address: Some(samples::address(2)) },
+        inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)) },
         after_ms: 4,
         members: 2,
         keys: 0,

@@ -3,7 +3,7 @@
 use super::manifest::{Child, Manifest};
 use super::{IN_FLIGHT, panicked};
 use crate::client::Client;
-use crate::dht::DhtGot;
+use crate::dht::DhtFetched;
 use crate::failure::{Failure, Kind};
 use chinwag_base::BlobHash;
 use std::collections::VecDeque;
@@ -27,16 +27,16 @@ pub async fn cat(
     as_blob: bool,
     timeout_ms: Option<u64>,
     mut progress: impl FnMut(u64, u64),
-) -> Result<DhtGot, Failure> {
+) -> Result<DhtFetched, Failure> {
     let started = Instant::now();
-    let mut got = DhtGot { hash, bytes: 0, chunks: 0, is_file: true, took_ms: 0.0 };
+    let mut got = DhtFetched { hash, bytes: 0, chunks: 0, is_file: true, took_ms: 0.0 };
     let blob = super::with_retries(|| client.dht_blob(hash, timeout_ms), false).await?;
     let root = if as_blob { None } else { Manifest::from_blob(&blob).ok() };
     let Some(root) = root else {
         writer.write_all(&blob).await.map_err(|e| unwritable(&e))?;
         writer.flush().await.map_err(|e| unwritable(&e))?;
         let took_ms = started.elapsed().as_secs_f64() * 1_000.0;
-        return Ok(DhtGot { bytes: blob.len() as u64, chunks: 1, is_file: false, took_ms, ..got });
+        return Ok(DhtFetched { bytes: blob.len() as u64, chunks: 1, is_file: false, took_ms, ..got });
     };
     drop(blob);
     let total = root.len();

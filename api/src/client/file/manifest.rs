@@ -9,10 +9,10 @@
 //! | `len` | `u64` | file bytes below it |
 //! | `children` | list of (32 bytes, `u64`) | of each child the SHA-256 of its blob, and the bytes below it |
 //!
-//! It is strict. All children but the last are full, which is [`CHUNK_BYTES`] for a chunk and [`CHILDREN_MAX`] times as much
+//! The encoding is canonical. All children but the last are full, which is [`CHUNK_BYTES`] for a chunk and [`CHILDREN_MAX`] times as much
 //! with each height above; the last has one byte at least; `len` is their sum. Only an empty file has a manifest without
-//! children. An integer has several spellings in that encoding, and only the shortest is taken. So whatever decodes is the
-//! one manifest of its file, and a walk is bounded by [`HEIGHT_MAX`].
+//! children. An integer has several spellings in that encoding, and only the shortest is taken. So each file has
+//! exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
 
 use super::CHUNK_BYTES;
 use chinwag_base::BlobHash;

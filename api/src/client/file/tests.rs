@@ -5,7 +5,7 @@ use super::cat::ChunkIter;
 use super::manifest::{CHILDREN_MAX, Child, Manifest};
 use super::*;
 use crate::client::Client;
-use crate::dht::{DhtAdded, DhtBlob, DhtGot};
+use crate::dht::{DhtAdded, DhtBlob, DhtFetched};
 use crate::paths;
 use chinwag_base::BlobHash;
 use chinwag_fake::{Fake, FakeRequest, FakeResponse};
@@ -66,7 +66,7 @@ async fn put(env: &TestEnv, bytes: &[u8]) -> DhtAdded {
     add(&env.client, &mut &bytes[..], &Default::default(), |_| {}).await.unwrap()
 }
 
-async fn get(env: &TestEnv, hash: BlobHash) -> Result<(Vec<u8>, DhtGot), Failure> {
+async fn get(env: &TestEnv, hash: BlobHash) -> Result<(Vec<u8>, DhtFetched), Failure> {
     let mut out = Vec::new();
     let written = cat(&env.client, hash, &mut out, false, None, |_, _| {}).await?;
     Ok((out, written))

@@ -7,7 +7,7 @@ use crate::progress;
 use crate::render::output::Output;
 use crate::render::text;
 use chinwag_api::client::file;
-use chinwag_api::{BlobHash, Client, DhtGot, Exit, Failure, Kind, human};
+use chinwag_api::{BlobHash, Client, DhtFetched, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use destination::Destination;
 use indicatif::ProgressBar;
@@ -93,7 +93,7 @@ impl CatArgs {
         client: &Client,
         path: &Path,
         bar: &ProgressBar,
-    ) -> Result<Option<DhtGot>, Failure> {
+    ) -> Result<Option<DhtFetched>, Failure> {
         let failed = |error: io::Error| {
             Failure::new(Kind::Permission, format!("cannot write {}", path.display()))
                 .because(error.to_string())
@@ -117,7 +117,7 @@ impl CatArgs {
         client: &Client,
         writer: &mut (impl AsyncWrite + Unpin),
         progress: impl FnMut(u64, u64),
-    ) -> Result<DhtGot, Failure> {
+    ) -> Result<DhtFetched, Failure> {
         file::cat(client, self.hash, writer, self.blob, self.timeout.map(to_ms), progress).await
     }
 }

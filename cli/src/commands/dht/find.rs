@@ -73,7 +73,7 @@ impl FindArgs {
 
 /// `greeting is on 3 of 5 owners: alpha, beta and gamma · after 1.2 ms`.
 fn summary(target: &str, found: &DhtFound) -> String {
-    let holds = found.asked.iter().filter(|asked| asked.verdict.holds());
+    let holds = found.asked.iter().filter(|asked| asked.response.holds());
     let names: Vec<String> = holds.map(|asked| printable(&asked.name).into_owned()).collect();
     let (target, took) = (printable(target), human::duration_ms(found.took_ms));
     match names.is_empty() {

@@ -1,7 +1,7 @@
 //! The members that a request asked, each with a bar of the time that it took.
 
 use crate::render::text::{self, Align, UNKNOWN};
-use chinwag_api::{DhtAsked, human};
+use chinwag_api::{DhtTraceEntry, human};
 use chinwag_base::key::printable;
 
 /// Columns of the time line.
@@ -16,26 +16,26 @@ const COLUMNS: [(&str, Align); 5] = [
 ];
 
 /// A table with its heading; empty if no member was asked.
-pub(super) fn lines(asked: &[DhtAsked]) -> Vec<String> {
+pub(super) fn lines(asked: &[DhtTraceEntry]) -> Vec<String> {
     if asked.is_empty() {
         return Vec::new();
     }
-    let end = |a: &DhtAsked| a.after_us.saturating_add(a.took_us.unwrap_or(0));
+    let end = |a: &DhtTraceEntry| a.after_us.saturating_add(a.took_us.unwrap_or(0));
     let whole_us = asked.iter().map(end).max().unwrap_or(0).max(1);
     let rows: Vec<Vec<String>> = asked
         .iter()
         .map(|a| {
             let name = printable(&a.name);
-            let mut verdict = a.verdict.to_string();
+            let mut response = a.response.to_string();
             if let Some(why) = &a.why {
-                verdict += &format!(": {}", printable(why));
+                response += &format!(": {}", printable(why));
             }
             vec![
                 a.rank.to_string(),
                 if a.owner { name.into_owned() } else { format!("{name} (stands in)") },
                 a.took_us.map_or_else(|| UNKNOWN.into(), rtt),
                 bar(a.after_us, a.took_us, whole_us),
-                verdict,
+                response,
             ]
         })
         .collect();
@@ -64,19 +64,19 @@ fn bar(after_us: u64, took_us: Option<u64>, whole_us: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::DhtVerdict;
+    use chinwag_api::DhtResponse;
 
-    fn asked(rank: u64, after_us: u64, took_us: Option<u64>, verdict: DhtVerdict) -> DhtAsked {
+    fn asked(rank: u64, after_us: u64, took_us: Option<u64>, response: DhtResponse) -> DhtTraceEntry {
         let name = ["alpha", "beta", "al\u{1b}[2J"][rank as usize];
-        DhtAsked { owner: rank < 2, after_us, took_us, ..crate::fixtures::asked(name, rank, verdict) }
+        DhtTraceEntry { owner: rank < 2, after_us, took_us, ..crate::fixtures::asked(name, rank, response) }
     }
 
     #[test]
     fn a_trace_is_a_table_of_times() {
         let rows = lines(&[
-            asked(0, 0, Some(1_200), DhtVerdict::Holds),
-            asked(1, 0, None, DhtVerdict::Late),
-            asked(2, 600, Some(600), DhtVerdict::Absent),
+            asked(0, 0, Some(1_200), DhtResponse::Holds),
+            asked(1, 0, None, DhtResponse::Late),
+            asked(2, 600, Some(600), DhtResponse::Absent),
         ]);
         assert_eq!(
             rows,
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn extreme_times_still_draw_a_bar() {
         for (after, took) in [(0, Some(0)), (u64::MAX, Some(u64::MAX)), (u64::MAX, None), (0, None)] {
-            let row = &lines(&[asked(0, after, took, DhtVerdict::Holds)])[1];
+            let row = &lines(&[asked(0, after, took, DhtResponse::Holds)])[1];
             assert!(row.contains('├'), "{row}");
         }
     }

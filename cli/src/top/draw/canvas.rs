@@ -1,6 +1,6 @@
 //! Clipped drawing: no text can leave its area, whatever it contains.
 
-use chinwag_base::{MarkKind, mark};
+use chinwag_base::HealthKind;
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Alignment, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -31,48 +31,66 @@ impl Palette {
     }
 
     /// The style of a word about a state. Being in sync has no colour, so that the rest stands out.
-    pub(crate) fn word(self, kind: MarkKind) -> Style {
+    pub(crate) fn word(self, kind: HealthKind) -> Style {
         let color = match kind {
             _ if self == Palette::None => return Style::new(),
-            MarkKind::Behind => Color::Blue,
-            MarkKind::Suspect => Color::Yellow,
-            MarkKind::Down => Color::Red,
+            HealthKind::Behind => Color::Blue,
+            HealthKind::Suspect => Color::Yellow,
+            HealthKind::Down => Color::Red,
             _ => return FAINT,
         };
         Style::new().fg(color)
     }
 
-    fn bar(self, kind: MarkKind) -> Style {
+    fn bar(self, kind: HealthKind) -> Style {
         let style = match self {
             Palette::None => return Style::new(),
-            Palette::Terminal if kind == MarkKind::InSync => Style::new().fg(Color::Green),
+            Palette::Terminal if kind == HealthKind::InSync => Style::new().fg(Color::Green),
             Palette::Terminal => self.word(kind),
-            // The colours for light backgrounds are dark enough for these, and bright enough for dark ones.
-            Palette::True => {
-                let [r, g, b] = match kind {
-                    MarkKind::InSync | MarkKind::Indirect => mark::EDGE,
-                    _ => kind.light(),
-                };
-                Style::new().fg(Color::Rgb(r, g, b))
-            }
+            Palette::True => Style::new().fg(true_color(kind)),
         };
-        if kind == MarkKind::Indirect { style.add_modifier(Modifier::DIM) } else { style }
+        if kind == HealthKind::Indirect { style.add_modifier(Modifier::DIM) } else { style }
     }
 
     /// Renders health samples as a strip.
-    pub(crate) fn strip(self, marks: impl IntoIterator<Item = MarkKind>) -> Vec<Span<'static>> {
-        let mut spans: Vec<(MarkKind, String)> = Vec::new();
-        for kind in marks {
+    pub(crate) fn strip(self, samples: impl IntoIterator<Item = HealthKind>) -> Vec<Span<'static>> {
+        let mut spans: Vec<(HealthKind, String)> = Vec::new();
+        for kind in samples {
             match spans.last_mut() {
-                Some((last, text)) if *last == kind => text.push(kind.glyph()),
-                _ => spans.push((kind, kind.glyph().into())),
+                Some((last, text)) if *last == kind => text.push(glyph(kind)),
+                _ => spans.push((kind, glyph(kind).into())),
             }
         }
         spans.into_iter().map(|(kind, text)| Span::styled(text, self.bar(kind))).collect()
     }
 }
 
-/// Text that matters less.
+/// The bar of a state as one character. The height shows how healthy a member is.
+const fn glyph(kind: HealthKind) -> char {
+    match kind {
+        HealthKind::Blank => ' ',
+        HealthKind::Stopped => '·',
+        HealthKind::Indirect | HealthKind::InSync => '▇',
+        HealthKind::Behind => '▆',
+        HealthKind::Silent => '░',
+        HealthKind::Suspect => '▄',
+        HealthKind::Down => '▁',
+    }
+}
+
+/// The web page's colour of a state. Each is visible on light and on dark backgrounds.
+const fn true_color(kind: HealthKind) -> Color {
+    match kind {
+        HealthKind::Blank => Color::Rgb(0xe4, 0xe7, 0xea),
+        HealthKind::Stopped | HealthKind::Silent => Color::Rgb(0x7d, 0x85, 0x90),
+        HealthKind::Indirect | HealthKind::InSync => Color::Rgb(0x3f, 0x9d, 0x84),
+        HealthKind::Behind => Color::Rgb(0x3a, 0x78, 0xd4),
+        HealthKind::Suspect => Color::Rgb(0xc2, 0x7c, 0x00),
+        HealthKind::Down => Color::Rgb(0xc2, 0x34, 0x1a),
+    }
+}
+
+/// Secondary text.
 pub(crate) const FAINT: Style = Style::new().add_modifier(Modifier::DIM);
 /// Names and headings.
 pub(crate) const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);

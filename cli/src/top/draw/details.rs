@@ -7,8 +7,8 @@ use crate::render::text::{count, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};
-use chinwag_api::{Cell, ClueKind, Content, Explained, MemberState, Reach, human};
-use chinwag_base::MarkKind;
+use chinwag_api::{Cell, Content, EvidenceKind, Explanation, MemberState, Reach, human};
+use chinwag_base::HealthKind;
 use chinwag_base::key::printable;
 use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
@@ -31,7 +31,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     let Some(Detail::Evidence(explained)) = answer(canvas, model, first, "Asking for the evidence…") else {
         return;
     };
-    let Explained { member, evidence, .. } = &**explained;
+    let Explanation { member, evidence, .. } = &**explained;
     let name = short(&member.name);
     let heading = match member.state {
         MemberState::Alive => format!("{name} is alive."),
@@ -51,16 +51,20 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     }
     overview::strip(canvas, y, model, model.timeline.row(&member.id));
     let width = canvas.width();
-    for (clue, y) in evidence.iter().rev().zip(y + 2..last) {
-        let at = model.clock(model.end().saturating_sub(clue.last_ms / 1_000), "%H:%M:%S");
+    for (entry, y) in evidence.iter().rev().zip(y + 2..last) {
+        let at = model.clock(model.end().saturating_sub(entry.last_ms / 1_000), "%H:%M:%S");
         let times =
-            if clue.times > 1 { format!("{} times", thousands(clue.times.into())) } else { String::new() };
-        let style = match &clue.what {
-            ClueKind::Accused { state: MemberState::Suspect, .. } => canvas.palette.word(MarkKind::Suspect),
-            ClueKind::Accused { .. } | ClueKind::GivenUp { .. } => canvas.palette.word(MarkKind::Down),
+            if entry.times > 1 { format!("{} times", thousands(entry.times.into())) } else { String::new() };
+        let style = match &entry.what {
+            EvidenceKind::Accused { state: MemberState::Suspect, .. } => {
+                canvas.palette.word(HealthKind::Suspect)
+            }
+            EvidenceKind::Accused { .. } | EvidenceKind::SilenceTimeout { .. } => {
+                canvas.palette.word(HealthKind::Down)
+            }
             _ => Style::new(),
         };
-        let text = vec![Span::styled(describe_evidence(&clue.what), style)];
+        let text = vec![Span::styled(describe_evidence(&entry.what), style)];
         overview::item(canvas, (0, width), y, &at, text, times);
     }
 }
@@ -156,15 +160,16 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     let Some(Detail::Reach(reach)) = answer(canvas, model, first, asked) else { return };
     let Reach { answers, missing, down, after_ms } = reach;
     let has_answered = |id| answers.iter().any(|answer| answer.id == id);
-    let cannot_reach =
-        |by: usize, to: usize| answers[by].unheard.iter().any(|unheard| unheard.id == answers[to].id);
+    let cannot_reach = |by: usize, to: usize| {
+        answers[by].unreachable.iter().any(|unreachable| unreachable.id == answers[to].id)
+    };
     let mut pairs = Vec::new();
     for (n, answer) in answers.iter().enumerate() {
-        for unheard in answer.unheard.iter().filter(|unheard| has_answered(unheard.id)) {
-            let other = answers.iter().position(|a| a.id == unheard.id).unwrap_or_default();
+        for unreachable in answer.unreachable.iter().filter(|unreachable| has_answered(unreachable.id)) {
+            let other = answers.iter().position(|a| a.id == unreachable.id).unwrap_or_default();
             // One that both report is one pair.
             if n < other || !cannot_reach(other, n) {
-                pairs.push([short(&answer.name), short(&unheard.name)]);
+                pairs.push([short(&answer.name), short(&unreachable.name)]);
             }
         }
     }
@@ -203,9 +208,9 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
         for to in (0..answers.len().min(columns)).filter(|to| *to != by) {
             let x = name + 2 + 8 * to;
             match cannot_reach(by, to) {
-                true => canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(MarkKind::Down))),
+                true => canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(HealthKind::Down))),
                 false => {
-                    let strip = canvas.palette.strip([MarkKind::InSync; 6]);
+                    let strip = canvas.palette.strip([HealthKind::InSync; 6]);
                     canvas.put(x, y, 6, strip);
                 }
             }
@@ -234,7 +239,7 @@ pub(super) fn help(canvas: &mut Canvas<'_>, first: usize, last: usize) {
         canvas.put(6, y, canvas.width(), text);
         y += 1;
     }
-    for kind in MarkKind::ALL.into_iter().rev().take(last.saturating_sub(y)) {
+    for kind in HealthKind::ALL.into_iter().rev().take(last.saturating_sub(y)) {
         let strip = canvas.palette.strip([kind; 4]);
         canvas.put(0, y, 5, strip);
         canvas.put(6, y, canvas.width(), kind.name());

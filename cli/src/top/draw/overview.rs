@@ -5,8 +5,8 @@ use crate::render::text::{UNKNOWN, count, list, thousands};
 use crate::render::value::{change_value, key_path};
 use crate::top::model::{Model, Row, short};
 use crate::top::timeline::{Incident, SPAN_S};
-use chinwag_api::{LatestWrite, What, human};
-use chinwag_base::{Mark, MarkKind};
+use chinwag_api::{AppliedOp, LatestWrite, human};
+use chinwag_base::{HealthKind, MemberHealth};
 use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 
@@ -90,7 +90,7 @@ impl Scale {
         (self.end / self.step).saturating_sub(self.columns - 1)
     }
 
-    fn marks(self, model: &Model, rows: &[Option<usize>]) -> Vec<MarkKind> {
+    fn samples(self, model: &Model, rows: &[Option<usize>]) -> Vec<HealthKind> {
         let column = |column: u64| {
             let (from, until) = (column * self.step, ((column + 1) * self.step).min(self.end + 1));
             rows.iter().map(|row| model.timeline.worst(*row, from, until)).max().unwrap_or_default().kind()
@@ -136,7 +136,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
         canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
         let strips = [(columns.long_x(), long, columns.long), (columns.short_x(), minute, columns.short)];
         for (x, scale, width) in strips.into_iter().filter(|(_, _, width)| *width > 0) {
-            let strip = canvas.palette.strip(scale.marks(model, &recorded));
+            let strip = canvas.palette.strip(scale.samples(model, &recorded));
             canvas.put(x, y, width, strip);
         }
         canvas.put(columns.state_x(), y, columns.state, Span::styled("in sync", FAINT));
@@ -197,12 +197,12 @@ fn member(
     let strips = [(columns.long_x(), columns.long), (columns.short_x(), columns.short)];
     for ((x, width), scale) in strips.into_iter().zip(scales) {
         if width > 0 {
-            let strip = canvas.palette.strip(scale.marks(model, &[row.recorded]));
+            let strip = canvas.palette.strip(scale.samples(model, &[row.recorded]));
             canvas.put(x, y, width, strip);
         }
     }
     if columns.state > 0 {
-        let text = Span::styled(state(model, row), canvas.palette.word(row.mark.kind()));
+        let text = Span::styled(state(model, row), canvas.palette.word(row.health.kind()));
         canvas.put(columns.state_x(), y, STATE, text);
     }
     // These are measured now, so they say nothing of the past.
@@ -215,7 +215,8 @@ fn member(
     }
     if columns.more > 0 {
         let x = columns.heard_x() + columns.heard;
-        let answers = !matches!(row.mark.kind(), MarkKind::Down | MarkKind::Suspect | MarkKind::Stopped);
+        let answers =
+            !matches!(row.health.kind(), HealthKind::Down | HealthKind::Suspect | HealthKind::Stopped);
         canvas.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
         let phi = row.member.phi.map_or(UNKNOWN.into(), |phi| format!("{phi:.1}"));
         canvas.put_right(x + 8, y, 6, phi);
@@ -225,12 +226,12 @@ fn member(
 /// The state in words.
 fn state(model: &Model, row: &Row<'_>) -> String {
     let is_live = model.past().is_none();
-    match row.mark.kind() {
-        MarkKind::Behind => match row.member.behind.filter(|n| is_live && *n > 0) {
+    match row.health.kind() {
+        HealthKind::Behind => match row.member.behind.filter(|n| is_live && *n > 0) {
             Some(n) => format!("behind by {}", count(n, "write")),
             None => "behind".into(),
         },
-        MarkKind::Suspect => match row.member.down_in_ms.filter(|_| is_live) {
+        HealthKind::Suspect => match row.member.down_in_ms.filter(|_| is_live) {
             Some(ms) => format!("suspected, down in {} s", ms.div_ceil(1_000)),
             None => "suspected".into(),
         },
@@ -242,8 +243,8 @@ fn state(model: &Model, row: &Row<'_>) -> String {
 fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: Scale) {
     let now = if model.is_lost() { model.clock(model.end(), "%H:%M") } else { "now".into() };
     let begin = model.clock(long.first() * long.step, "%H:%M");
-    let mark = model.at.and_then(|at| Some((long.column(at)?, at)));
-    match mark {
+    let cursor = model.at.and_then(|at| Some((long.column(at)?, at)));
+    match cursor {
         Some((column, at)) => {
             // The time stands beside the arrow if it fits.
             let time = model.clock(at, "%H:%M:%S");
@@ -339,10 +340,10 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
         (true, _) => "were",
     };
     match (incident.kind, incident.until.is_some()) {
-        (MarkKind::Silent, false) => format!("{} can't hear {who}", short(&model.status.name)),
-        (MarkKind::Silent, true) => format!("{} couldn't hear {who}", short(&model.status.name)),
-        (MarkKind::Stopped, true) => format!("{who} had stopped"),
-        (MarkKind::Stopped, false) => {
+        (HealthKind::Silent, false) => format!("{} can't hear {who}", short(&model.status.name)),
+        (HealthKind::Silent, true) => format!("{} couldn't hear {who}", short(&model.status.name)),
+        (HealthKind::Stopped, true) => format!("{who} had stopped"),
+        (HealthKind::Stopped, false) => {
             format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })
         }
         (kind, _) => format!("{who} {are} {}", kind.name()),
@@ -353,14 +354,14 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
 fn change(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
     let value = match &write.what {
-        What::Set { .. } | What::Merge { .. } => format!(" = {}", change_value(&write.what)),
-        What::Add { .. } => format!(" gains {}", change_value(&write.what)),
-        What::Rm { .. } => format!(" loses {}", change_value(&write.what)),
-        What::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),
-        What::Incr { by, .. } => format!(" + {}", by.0),
-        What::Enable {} => " on".into(),
-        What::Disable {} => " off".into(),
-        What::Del {} => " deleted".into(),
+        AppliedOp::Set { .. } | AppliedOp::Merge { .. } => format!(" = {}", change_value(&write.what)),
+        AppliedOp::Add { .. } => format!(" gains {}", change_value(&write.what)),
+        AppliedOp::Rm { .. } => format!(" loses {}", change_value(&write.what)),
+        AppliedOp::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),
+        AppliedOp::Incr { by, .. } => format!(" + {}", by.0),
+        AppliedOp::Enable {} => " on".into(),
+        AppliedOp::Disable {} => " off".into(),
+        AppliedOp::Del {} => " deleted".into(),
     };
     let value = cut(&value, 200);
     vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]
@@ -379,7 +380,8 @@ fn replication(write: &LatestWrite) -> String {
 /// Draws one member's strip at the full width.
 pub(super) fn strip(canvas: &mut Canvas<'_>, y: usize, model: &Model, recorded: Option<usize>) {
     let scale = Scale::new(SPAN_S, canvas.width().min(SPAN_S as usize), model.end());
-    let marks = if recorded.is_some() { scale.marks(model, &[recorded]) } else { vec![Mark::BLANK.kind()] };
-    let strip = canvas.palette.strip(marks);
+    let samples =
+        if recorded.is_some() { scale.samples(model, &[recorded]) } else { vec![MemberHealth::BLANK.kind()] };
+    let strip = canvas.palette.strip(samples);
     canvas.put(0, y, canvas.width(), strip);
 }

@@ -17,7 +17,7 @@ const NOT_REACHED = {
   denied: "refused to admit this daemon",
 };
 const FOUND = {
-  life: "got an answer from it",
+  alive: "got an answer from it",
   silent: "got no answer from it",
   refused: "found that nothing listens at its address",
 };
@@ -25,17 +25,17 @@ const EVIDENCE = {
   unanswered: ({ rto_ms }) => `did not answer a ping within ${duration(rto_ms)}`,
   broken: () => "the connection broke",
   not_reached: ({ why }) => NOT_REACHED[why] ?? "could not be dialled",
-  asked: ({ members }) => `${list(members)} ${members.length === 1 ? "was" : "were"} asked to ping it`,
-  found: ({ all, found }) => `${list(all)} ${FOUND[found] ?? `found: ${found}`}`,
-  told: ({ by, phi }) => `${by} reports it down (φ ${phi.toFixed(1)}); this daemon checks that`,
+  probe_requested: ({ members }) => `${list(members)} ${members.length === 1 ? "was" : "were"} asked to ping it`,
+  probe_result: ({ all, found }) => `${list(all)} ${FOUND[found] ?? `found: ${found}`}`,
+  reported_down: ({ by, phi }) => `${by} reports it down (φ ${phi.toFixed(1)}); this daemon checks that`,
   accused: ({ state, by, phi }) =>
     `${state === "suspect" ? "suspected" : "declared down"} by ${by} (φ ${phi.toFixed(1)})`,
-  given_up: ({ silent_ms }) => `declared down after ${duration(silent_ms)} of silence`,
-  voided: () => "this daemon did not run for a while, so earlier evidence does not count",
+  silence_timeout: ({ silent_ms }) => `declared down after ${duration(silent_ms)} of silence`,
+  local_stall: () => "this daemon did not run for a while, so earlier evidence does not count",
   offline: () => "no member answered this daemon, so earlier evidence does not count",
   answered: () => "answered",
   alive: ({ incarnation }) => `confirmed that it is alive (incarnation ${incarnation})`,
-  vouched: () => "other members report it alive",
+  reported_alive: () => "other members report it alive",
   stopped: () => "stopped",
 };
 
@@ -46,7 +46,7 @@ function evidence(entries, asked, until) {
     const at = asked - entry.last_ms;
     if (at >= until) continue;
     const isSame = (other) => other.found && other.found === entry.found && Math.abs(other.at - at) < TOGETHER_MS;
-    const same = entry.what === "found" && out.slice(-4).find(isSame);
+    const same = entry.what === "probe_result" && out.slice(-4).find(isSame);
     if (!same) out.push({ ...entry, at, all: [entry.by] });
     else {
       same.all = [...new Set([...same.all, entry.by])].sort();
@@ -66,7 +66,7 @@ function evidenceList(page, member, reply) {
       page.at == null ? "There is no recent evidence for or against it." : "The evidence of that time is not kept.",
     );
   const line = (entry) => {
-    const tone = { accused: entry.state, given_up: "down" }[entry.what];
+    const tone = { accused: entry.state, silence_timeout: "down" }[entry.what];
     const words = EVIDENCE[entry.what]?.(entry) ?? entry.what;
     return h(
       "li",
@@ -83,7 +83,7 @@ function missing(diff) {
   const note = (words) => h("p.muted.list", words);
   if (!diff) return null;
   if (diff.kind) return note(diff.message);
-  if (diff.in_step) return note("Nothing. It has the same state as this daemon.");
+  if (diff.in_sync) return note("Nothing. It has the same state as this daemon.");
   const key = ({ key, writes }) => h("li", h("code.what", isolated(key)), h("span.end", count(writes, "write")));
   const here = ({ name, writes }) =>
     h("li", h("span.what", `${count(writes, "write")} by ${name} ${writes === 1 ? "is" : "are"} missing here`));
@@ -135,10 +135,10 @@ function details({ member, phi_down }, isNow) {
   );
 }
 
-function conclusion(page, member, mark) {
+function conclusion(page, member, health) {
   const { name } = member;
   const is = page.at == null ? "is" : "was";
-  const { kind, words } = stateOf(mark);
+  const { kind, words } = stateOf(health);
   const headings = {
     blank: page.at == null ? `${name} is new here.` : `There is no record of ${name}.`,
     stopped: `${name} ${page.at == null ? "has" : "had"} stopped.`,

@@ -25,7 +25,7 @@ function faultList(page, members) {
   const faults = outages(page.history, series, from, end).slice(0, LINES);
   if (!faults.length) return h("p.muted.list", "No faults in this time.");
   // The member list is newer than the last complete second, and may show that a fault is over.
-  const isFaulty = (name) => members.some((member) => member.name === name && member.mark !== 0x30);
+  const isFaulty = (name) => members.some((member) => member.name === name && member.health !== 0x30);
   const line = (fault) => {
     const open = fault.open && fault.names.some(isFaulty);
     return h(

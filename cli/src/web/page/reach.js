@@ -11,8 +11,8 @@ const are = (names) => (names.length === 1 ? "is" : "are");
 /** Pairs of members that have answered, where the first does not hear the second. */
 function unreachablePairs(reach) {
   const answered = new Set(reach.answers.map((answer) => answer.name));
-  return reach.answers.flatMap(({ name, unheard }) =>
-    unheard.filter((other) => answered.has(other.name)).map((other) => [name, other.name]),
+  return reach.answers.flatMap(({ name, unreachable }) =>
+    unreachable.filter((other) => answered.has(other.name)).map((other) => [name, other.name]),
   );
 }
 

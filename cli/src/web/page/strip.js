@@ -85,8 +85,8 @@ export function faultsAsText({ series, from, until }, name, row) {
   return `${name}: ${words.reverse().join("; ") || "no faults"}${more}`;
 }
 
-function stateWords({ mark, behind, down_in_ms }) {
-  const { kind, words } = stateOf(mark);
+function stateWords({ health, behind, down_in_ms }) {
+  const { kind, words } = stateOf(health);
   if (kind === "behind" && behind) return `behind by ${count(behind, "write")}`;
   if (kind === "suspect" && down_in_ms != null) return `suspected, down in ${Math.ceil(down_in_ms / 1000)} s`;
   return words;
@@ -132,9 +132,9 @@ function choose(page, rows, { series, from, until }) {
   if (rows.length <= ROWS_MAX) return [rows, 0];
   const isHealthy = (row) => {
     const bytes = page.history.row(series, row.id);
-    return !row.self && !faults(series, bytes, from, until).length && row.mark < 0x40 && row.mark !== 0x10;
+    return !row.self && !faults(series, bytes, from, until).length && row.health < 0x40 && row.health !== 0x10;
   };
-  const shown = rows.filter((row) => !isHealthy(row)).sort((a, b) => (b.self ?? 0) - (a.self ?? 0) || b.mark - a.mark);
+  const shown = rows.filter((row) => !isHealthy(row)).sort((a, b) => (b.self ?? 0) - (a.self ?? 0) || b.health - a.health);
   return [shown, rows.length - shown.length];
 }
 
@@ -193,12 +193,12 @@ function row(page, member, span, recent, kinds, actions) {
       bars({ ...span, row: long, at, kinds, label: faultsAsText(span, member.name, long) }),
     ),
     h("td.last", { onclick: seek(recent) }, bars({ ...recent, row: short, at, kinds })),
-    h("td", { class: `state is-${stateOf(member.mark).kind}` }, stateWords(member)),
+    h("td", { class: `state is-${stateOf(member.health).kind}` }, stateWords(member)),
     actions
       ? h("td.do", actions(member))
       : [
           h("td.n", measured(member.heard_ms, member)),
-          h("td.n.rtt", measured(member.mark < 0x50 ? member.rtt_ms : null, member)),
+          h("td.n.rtt", measured(member.health < 0x50 ? member.rtt_ms : null, member)),
         ],
   );
 }

@@ -13,8 +13,8 @@ const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "c
 
 /**
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
- * observer, its `members` (`{name, self, mark, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
- * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `coming`, `keys` and
+ * observer, its `members` (`{name, self, health, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
+ * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `transfer`, `keys` and
  * `only_here`.
  */
 export function summarize(view) {
@@ -36,7 +36,7 @@ function fetchError({ name, failure, at }) {
 }
 
 function present(view) {
-  const { name, problems = [], coming } = view;
+  const { name, problems = [], transfer } = view;
   if (view.no_overlay)
     return result(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
   const members = problems.includes("offline")
@@ -50,16 +50,16 @@ function present(view) {
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
     first = result(`${name} can't write to its disk.`, "Reads still work. `chinwag doctor` says more.");
-  else if (coming) {
-    const of = coming.of == null ? "" : ` of ${thousands(coming.of)}`;
-    first = result(`${name} is catching up.`, `${thousands(coming.cells)}${of} values received from ${coming.from}.`);
+  else if (transfer) {
+    const of = transfer.of == null ? "" : ` of ${thousands(transfer.of)}`;
+    first = result(`${name} is catching up.`, `${thousands(transfer.cells)}${of} values received from ${transfer.from}.`);
   } else return members;
   return members.agreed ? first : result(first.heading, `${first.line} ${members.heading}`);
 }
 
 function past(view) {
   const observer = view.members.find((member) => member.self);
-  if (!observer?.mark) return result("No record of this moment.", `${view.name} was not running.`);
+  if (!observer?.health) return result("No record of this moment.", `${view.name} was not running.`);
   const { heading, line, agreed } = new MembersByHealth(view, PAST).summary();
   return result(`At ${view.at} ${heading}`, line, agreed);
 }
@@ -68,7 +68,7 @@ function past(view) {
 class MembersByHealth {
   constructor(view, tense) {
     // The observer runs, since it answers.
-    const kindOf = ({ mark, self }) => stateOf(mark || (self ? 0x30 : 0)).kind;
+    const kindOf = ({ health, self }) => stateOf(health || (self ? 0x30 : 0)).kind;
     const of = (...kinds) => view.members.filter((member) => kinds.includes(kindOf(member)));
     Object.assign(this, { view, tense, down: of("down"), suspect: of("suspect"), silent: of("silent") });
     Object.assign(this, { behind: of("behind"), stopped: of("stopped"), agreed: of("sync", "indirect").length });

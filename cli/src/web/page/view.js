@@ -21,9 +21,9 @@ export function healthNow(member, recorded) {
 function membersAt({ history, at }, members) {
   return members.map((member) => {
     const { id, name, self, behind, down_in_ms, heard_ms, rtt_ms } = member;
-    if (at != null) return { id, name, self, mark: history.at(id, at) };
-    const mark = healthNow(member, history.at(id, history.seconds.end));
-    return { id, name, self, mark, behind, down_in_ms, heard_ms, rtt_ms };
+    if (at != null) return { id, name, self, health: history.at(id, at) };
+    const health = healthNow(member, history.at(id, history.seconds.end));
+    return { id, name, self, health, behind, down_in_ms, heard_ms, rtt_ms };
   });
 }
 
@@ -36,7 +36,7 @@ function viewOf(page, members) {
     at: page.asOf && clock(page.asOf * 1000),
     problems: [...(status.problems ?? []), ...(reply?.problems ?? [])].map((problem) => problem.kind),
     no_overlay: !status.overlay,
-    coming: status.coming,
+    transfer: status.transfer,
     keys: page.at == null ? status.keys : null,
     only_here: status.only_here,
     members,

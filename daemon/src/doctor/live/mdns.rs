@@ -64,7 +64,7 @@ fn examine_interface(link: &LinkStatus) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Verdict;
+    use chinwag_api::CheckStatus;
     use chinwag_base::{Moment, NodeId};
 
     #[test]
@@ -79,8 +79,8 @@ mod tests {
         let status = |links| MdnsStatus::new(links, Vec::new());
         let verdicts = |is_enabled, status: &MdnsStatus| {
             let findings = examine(is_enabled, status);
-            assert!(findings.iter().all(|f| f.verdict.needs_action() != f.tries.is_empty()), "{findings:?}");
-            findings.iter().map(|f| f.verdict).collect::<Vec<_>>()
+            assert!(findings.iter().all(|f| f.status.needs_action() != f.tries.is_empty()), "{findings:?}");
+            findings.iter().map(|f| f.status).collect::<Vec<_>>()
         };
         let all = status(vec![
             link(3, 2, 0, None),
@@ -88,13 +88,16 @@ mod tests {
             link(0, 0, 0, Some("no route")),
             link(0, 0, 0, None),
         ]);
-        assert_eq!(verdicts(true, &all), [Verdict::Good, Verdict::Warning, Verdict::Warning, Verdict::Good]);
-        assert_eq!(verdicts(false, &all), [Verdict::Unknown]);
-        assert_eq!(verdicts(true, &MdnsStatus::default()), [Verdict::Unknown]);
+        assert_eq!(
+            verdicts(true, &all),
+            [CheckStatus::Good, CheckStatus::Warning, CheckStatus::Warning, CheckStatus::Good]
+        );
+        assert_eq!(verdicts(false, &all), [CheckStatus::Unknown]);
+        assert_eq!(verdicts(true, &MdnsStatus::default()), [CheckStatus::Unknown]);
         let unconnected = MdnsStatus::new(
             vec![link(1, 1, 5, None)],
             vec![(NodeId::from_bytes([3; 32]), Moment::from_millis(0))],
         );
-        assert_eq!(verdicts(true, &unconnected), [Verdict::Good, Verdict::Warning]);
+        assert_eq!(verdicts(true, &unconnected), [CheckStatus::Good, CheckStatus::Warning]);
     }
 }

@@ -4,7 +4,7 @@ use super::{NAMED_MAX, Peer};
 use crate::engine::gauges::Gauges;
 use crate::ops::join::format_sockets;
 use crate::ops::members::OFFLINE;
-use chinwag_api::{Finding, Problem, Verdict};
+use chinwag_api::{CheckStatus, Finding, Problem};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ pub(super) fn down(peers: &[Peer]) -> Option<Finding> {
         (_, 0) => format!("{} are down", named.join(", ")),
         (_, more) => format!("{} and {more} more are down", named.join(", ")),
     };
-    let finding = Finding::new("down", Verdict::Warning, message);
+    let finding = Finding::new("down", CheckStatus::Warning, message);
     Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
 }
 
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(online(3, 3, 5), None);
         assert_eq!(online(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
         let alone = online(1, 3, 1).unwrap();
-        assert_eq!(alone.verdict, Verdict::Warning);
+        assert_eq!(alone.status, CheckStatus::Warning);
         assert_eq!(alone.message, "1 of 3 members online; 1 write is only on this machine");
     }
 

@@ -147,17 +147,17 @@ fn quic_port(peer: &Peer, connected: &Address) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Verdict;
+    use chinwag_api::CheckStatus;
 
     #[tokio::test]
     async fn a_closed_listen_port_is_reported() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = Address::new(Transport::Tcp, listener.local_addr().unwrap());
-        assert_eq!(listeners(&[address]).await[0].verdict, Verdict::Good);
+        assert_eq!(listeners(&[address]).await[0].status, CheckStatus::Good);
         drop(listener);
         let found = listeners(&[address, Address::new(Transport::Quic, address.socket)]).await;
-        assert_eq!(found[0].verdict, Verdict::Bad);
+        assert_eq!(found[0].status, CheckStatus::Bad);
         assert!(found[0].message.contains("quic-v1") && found[0].message.contains("/tcp/"), "{found:?}");
-        assert_eq!(listeners(&[]).await[0].verdict, Verdict::Bad);
+        assert_eq!(listeners(&[]).await[0].status, CheckStatus::Bad);
     }
 }

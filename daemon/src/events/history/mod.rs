@@ -10,7 +10,7 @@ mod ring;
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
-use chinwag_base::{Mark, Moment, NodeId, WallTime};
+use chinwag_base::{MemberHealth, Moment, NodeId, WallTime};
 use chinwag_crdt::{Clock, What};
 use chinwag_gossip::Event as Gossip;
 use chinwag_membership::{Event as Membership, Liveness, State};
@@ -140,8 +140,8 @@ impl Recorder {
     /// Records a suspicion, a failure or a write.
     pub(crate) fn on_event(&self, wall: WallTime, event: &Event) {
         let (id, mark) = match event {
-            Event::Membership(Membership::Suspect { id, phi, .. }) => (id, Mark::suspect(*phi)),
-            Event::Membership(Membership::Down { id, .. }) => (id, Mark::DOWN),
+            Event::Membership(Membership::Suspect { id, phi, .. }) => (id, MemberHealth::suspect(*phi)),
+            Event::Membership(Membership::Down { id, .. }) => (id, MemberHealth::DOWN),
             Event::Gossip(Gossip::Applied { change, .. }) if change.what != What::NoEffect => {
                 return self.history.ring().count_write(wall);
             }
@@ -162,8 +162,8 @@ impl Recorder {
             self.started = now;
         }
         let missing: BTreeMap<NodeId, Option<u64>> = gossip.lacked(&clock).collect();
-        let own = gossip.coming().map_or(Mark::IN_SYNC, |coming| {
-            Mark::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
+        let own = gossip.coming().map_or(MemberHealth::IN_SYNC, |coming| {
+            MemberHealth::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
         });
         let me = node.membership().me();
         let is_new = now.since(self.started) < SILENT_AFTER;
@@ -172,7 +172,7 @@ impl Recorder {
             mark: match member.state {
                 State::Alive if member.id == me => own,
                 // The member has had no time to answer.
-                State::Down if member.remembered && is_new => Mark::BLANK,
+                State::Down if member.remembered && is_new => MemberHealth::BLANK,
                 _ => mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
             connected: member.connected,
@@ -183,24 +183,24 @@ impl Recorder {
 
 /// The mark of another member that lacks `missing` writes, if that is known. While this process `is_new`, no member counts
 /// as silent.
-fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> Mark {
+fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
     };
     match member.state {
-        State::Stopped => Mark::STOPPED,
-        State::Down => Mark::DOWN,
-        State::Suspect => Mark::suspect(member.phi),
-        State::Alive if is_silent() => Mark::silent(member.phi),
-        State::Alive => missing.map_or(Mark::INDIRECT, Mark::behind),
+        State::Stopped => MemberHealth::STOPPED,
+        State::Down => MemberHealth::DOWN,
+        State::Suspect => MemberHealth::suspect(member.phi),
+        State::Alive if is_silent() => MemberHealth::silent(member.phi),
+        State::Alive => missing.map_or(MemberHealth::INDIRECT, MemberHealth::behind),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::MarkKind;
+    use chinwag_base::HealthKind;
 
     #[test]
     fn a_member_is_silent_only_if_its_silence_is_unusual() {
@@ -214,18 +214,26 @@ mod tests {
             observed: true,
         };
         let kind = |member: &Liveness| mark(member, Some(0), false).kind();
-        assert_eq!(kind(&member), MarkKind::InSync, "a member with many observers is pinged rarely by each");
-        assert_eq!(kind(&Liveness { phi: 1.0, ..member }), MarkKind::Silent);
-        assert_eq!(kind(&Liveness { phi: 1.0, heard: Some(SILENT_AFTER), ..member }), MarkKind::InSync);
+        assert_eq!(
+            kind(&member),
+            HealthKind::InSync,
+            "a member with many observers is pinged rarely by each"
+        );
+        assert_eq!(kind(&Liveness { phi: 1.0, ..member }), HealthKind::Silent);
+        assert_eq!(kind(&Liveness { phi: 1.0, heard: Some(SILENT_AFTER), ..member }), HealthKind::InSync);
         let quick = Liveness { phi: 3.0, heard: Some(Duration::from_secs(2)), ..member };
-        assert_eq!(kind(&quick), MarkKind::Silent);
-        assert_eq!(kind(&Liveness { observed: false, ..quick }), MarkKind::InSync);
-        assert_eq!(mark(&quick, Some(0), true), Mark::IN_SYNC, "this process has just begun to listen");
-        assert_eq!(mark(&member, None, false), Mark::INDIRECT);
-        assert_eq!(mark(&member, Some(16), false), Mark::behind(16));
+        assert_eq!(kind(&quick), HealthKind::Silent);
+        assert_eq!(kind(&Liveness { observed: false, ..quick }), HealthKind::InSync);
+        assert_eq!(
+            mark(&quick, Some(0), true),
+            MemberHealth::IN_SYNC,
+            "this process has just begun to listen"
+        );
+        assert_eq!(mark(&member, None, false), MemberHealth::INDIRECT);
+        assert_eq!(mark(&member, Some(16), false), MemberHealth::behind(16));
         assert_eq!(
             mark(&Liveness { state: State::Suspect, phi: 5.0, ..member }, Some(0), false),
-            Mark::suspect(5.0)
+            MemberHealth::suspect(5.0)
         );
     }
 }

@@ -5,7 +5,7 @@
 
 use chinwag_api::{Base64, HistoryColumns, HistoryRows, HistorySince};
 use chinwag_base::limits::HISTORY_ROWS_MAX;
-use chinwag_base::{Mark, NodeId, WallTime};
+use chinwag_base::{MemberHealth, NodeId, WallTime};
 use std::cmp::Reverse;
 
 /// Seconds in the ring, including the current one.
@@ -21,7 +21,7 @@ const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sample {
     pub(crate) id: NodeId,
-    pub(crate) mark: Mark,
+    pub(crate) mark: MemberHealth,
     pub(crate) connected: bool,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Ring {
 impl Track {
     const BLANK: Track = Track { seconds: [0; SECONDS], minutes: [0; MINUTES] };
 
-    fn raise(&mut self, second: u64, mark: Mark) {
+    fn raise(&mut self, second: u64, mark: MemberHealth) {
         let (s, m) = indices(second);
         self.seconds[s] = self.seconds[s].max(mark.byte());
         self.minutes[m] = self.minutes[m].max(mark.byte());
@@ -127,7 +127,7 @@ impl Ring {
                     row.connected = member.connected;
                     row.raise(seconds.clone(), member.mark);
                 }
-                None if member.mark == Mark::BLANK => {}
+                None if member.mark == MemberHealth::BLANK => {}
                 None => rowless.push(member),
             }
         }
@@ -150,7 +150,7 @@ impl Ring {
     }
 
     /// Records an event of a member, whose state may change again before the next sample.
-    pub(crate) fn mark(&mut self, now: WallTime, id: NodeId, mark: Mark) {
+    pub(crate) fn mark(&mut self, now: WallTime, id: NodeId, mark: MemberHealth) {
         self.advance(now);
         let second = self.second;
         match self.row_of(&id) {
@@ -230,7 +230,7 @@ impl Ring {
 
 impl Sample {
     fn priority(&self) -> Priority {
-        match (self.mark > Mark::IN_SYNC, self.connected) {
+        match (self.mark > MemberHealth::IN_SYNC, self.connected) {
             (true, _) => Priority::Faulty,
             (false, true) => Priority::Connected,
             (false, false) => Priority::Idle,
@@ -239,8 +239,8 @@ impl Sample {
 }
 
 impl Row {
-    fn raise(&mut self, seconds: std::ops::RangeInclusive<u64>, mark: Mark) {
-        if mark > Mark::IN_SYNC {
+    fn raise(&mut self, seconds: std::ops::RangeInclusive<u64>, mark: MemberHealth) {
+        if mark > MemberHealth::IN_SYNC {
             self.last_fault = *seconds.end() as u32;
         }
         seconds.for_each(|second| self.track.raise(second, mark));

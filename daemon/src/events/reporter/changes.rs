@@ -3,7 +3,7 @@
 use super::hidden::Hidden;
 use crate::events::names::Names;
 use crate::store::convert::cell_kind;
-use chinwag_api::{Bytes, CellKind, Change, Count, What};
+use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_WAS_BYTES_MAX;
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::{Kind, Read, Replica};
@@ -62,7 +62,7 @@ fn convert(
     let effects = match &change.what {
         From::Set { value, was: replaced, concurrent: false, .. } => {
             was = replaced.iter().map(Bytes::from).collect();
-            vec![What::Set { value: value.into() }]
+            vec![AppliedOp::Set { value: value.into() }]
         }
         From::Set { value, was: replaced, .. } => {
             is_concurrent = true;
@@ -73,24 +73,24 @@ fn convert(
             vec![merged(replica, &change.key, removed, &mut was)]
         }
         From::Deleted { kind: Kind::Set, was: removed, survives: true } => {
-            removed.iter().map(|element| What::Rm { value: element.into() }).collect()
+            removed.iter().map(|element| AppliedOp::Rm { value: element.into() }).collect()
         }
-        From::Deleted { kind: Kind::Flag, .. } => vec![What::Disable {}],
+        From::Deleted { kind: Kind::Flag, .. } => vec![AppliedOp::Disable {}],
         From::Deleted { kind, was: removed, .. } => {
             // A later write of the same commit may have recreated the key, and has its own change.
             deleted = Some(cell_kind(*kind));
             was = removed.iter().map(Bytes::from).collect();
-            vec![What::Del {}]
+            vec![AppliedOp::Del {}]
         }
-        From::Incremented { by, total } => vec![What::Incr { by: Count(*by), count: Count(*total) }],
+        From::Incremented { by, total } => vec![AppliedOp::Incr { by: Count(*by), count: Count(*total) }],
         // Increments that are concurrent with the reset remain.
         From::Reset { taken, total } if replica.kinds(&change.key).contains(&Kind::Counter) => {
-            vec![What::Incr { by: Count(taken.saturating_neg()), count: Count(*total) }]
+            vec![AppliedOp::Incr { by: Count(taken.saturating_neg()), count: Count(*total) }]
         }
-        From::Reset { .. } => vec![What::Del {}],
-        From::Added { element } => vec![What::Add { value: element.into() }],
-        From::Removed { element } => vec![What::Rm { value: element.into() }],
-        From::Enabled => vec![What::Enable {}],
+        From::Reset { .. } => vec![AppliedOp::Del {}],
+        From::Added { element } => vec![AppliedOp::Add { value: element.into() }],
+        From::Removed { element } => vec![AppliedOp::Rm { value: element.into() }],
+        From::Enabled => vec![AppliedOp::Enable {}],
         From::NoEffect => return Vec::new(),
     };
     let mut budget = CHANGE_WAS_BYTES_MAX;
@@ -105,11 +105,15 @@ fn convert(
         (None, _) => String::new(),
     };
     let kinds: Vec<CellKind> = replica.kinds(&change.key).into_iter().map(cell_kind).collect();
-    let to_change = |what: What| Change {
+    let to_change = |what: AppliedOp| Change {
         at_unix_ms: at.unix_ms(),
         key: change.key.root_str().to_owned(),
         field: change.key.fields().map(str::to_owned).collect(),
-        beside: kinds.iter().copied().filter(|kind| ![what.kind(), deleted].contains(&Some(*kind))).collect(),
+        other_kinds: kinds
+            .iter()
+            .copied()
+            .filter(|kind| ![what.kind(), deleted].contains(&Some(*kind)))
+            .collect(),
         what,
         origin: origin.clone(),
         age_ms,
@@ -127,7 +131,7 @@ fn merged<'a>(
     key: &Key,
     removed: impl IntoIterator<Item = &'a chinwag_base::Value>,
     was: &mut Vec<Bytes>,
-) -> What {
+) -> AppliedOp {
     let reads = match replica.get(key) {
         Some(Read::Conflict(reads)) => reads,
         read => read.into_iter().collect(),
@@ -144,9 +148,9 @@ fn merged<'a>(
         }
     }
     match winner {
-        Some(value) => What::Merge { value: (&value).into() },
+        Some(value) => AppliedOp::Merge { value: (&value).into() },
         // A later write of the same commit has deleted it.
-        None => What::Del {},
+        None => AppliedOp::Del {},
     }
 }
 

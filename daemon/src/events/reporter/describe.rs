@@ -278,7 +278,7 @@ pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
         Path::Pushed { by } => (TracePath::Pushed, Some(by)),
         Path::Relayed { by } => (TracePath::Relayed, Some(by)),
         Path::Synced { from } => (TracePath::Synced, Some(from)),
-        Path::Joined { from } => (TracePath::Joined, Some(from)),
+        Path::Joined { from } => (TracePath::Transferred, Some(from)),
     }
 }
 

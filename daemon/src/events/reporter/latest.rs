@@ -1,7 +1,7 @@
 //! The latest changes, each with the members that are known to have it.
 
 use crate::events::Reporter;
-use chinwag_api::{Change, LatestWrite, What, Writes};
+use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
 use chinwag_crdt::Dot;
@@ -108,9 +108,12 @@ impl Latest {
 }
 
 /// Truncates a change's value to [`LATEST_VALUE_BYTES_MAX`]. Also returns whether it was longer.
-fn truncated(what: &What) -> (What, bool) {
+fn truncated(what: &AppliedOp) -> (AppliedOp, bool) {
     let mut what = what.clone();
-    let (What::Set { value } | What::Merge { value } | What::Add { value } | What::Rm { value }) = &mut what
+    let (AppliedOp::Set { value }
+    | AppliedOp::Merge { value }
+    | AppliedOp::Add { value }
+    | AppliedOp::Rm { value }) = &mut what
     else {
         return (what, false);
     };

@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use crate::events::Reporter;
-use chinwag_api::{DhtAsked, DhtVerdict, Failure, Kind};
+use chinwag_api::{DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::NodeId;
 use chinwag_dht::{Ask, AskError, Asked, CellError, Outcome, RecordError, RecordKey, Refusal, Verdict};
 use chinwag_node::{Node, Reply};
@@ -16,7 +16,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct OwnerReplies {
     pub(super) key: RecordKey,
     pub(super) result: Result<Outcome, AskError>,
-    pub(super) trace: Vec<DhtAsked>,
+    pub(super) trace: Vec<DhtTraceEntry>,
     /// After a miss: the names of possible holders that could not be asked.
     pub(super) unasked: Vec<String>,
     pub(super) owners: usize,
@@ -64,8 +64,8 @@ impl OwnerReplies {
             if failure.kind != Kind::Timeout {
                 return failure;
             }
-            let silent = self.trace.iter().filter(|a| !a.verdict.holds() && a.took_us.is_none());
-            silent.fold(failure, |failure, a| failure.because(format!("{}: {}", a.name, a.verdict)))
+            let silent = self.trace.iter().filter(|a| !a.response.holds() && a.took_us.is_none());
+            silent.fold(failure, |failure, a| failure.because(format!("{}: {}", a.name, a.response)))
         })
     }
 }
@@ -91,27 +91,27 @@ pub(super) fn record_name(key: &RecordKey) -> String {
     }
 }
 
-fn trace_entry(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtAsked {
-    let verdict = match &asked.verdict {
-        Verdict::Waiting => DhtVerdict::Waiting,
-        Verdict::Late => DhtVerdict::Late,
-        Verdict::Unreachable => DhtVerdict::Unreachable,
-        Verdict::Stored => DhtVerdict::Stored,
-        Verdict::Holds => DhtVerdict::Holds,
-        Verdict::Stale => DhtVerdict::Stale,
-        Verdict::Deleted => DhtVerdict::Deleted,
-        Verdict::Absent => DhtVerdict::Absent,
-        Verdict::Refused(_) => DhtVerdict::Refused,
+fn trace_entry(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtTraceEntry {
+    let response = match &asked.verdict {
+        Verdict::Waiting => DhtResponse::Waiting,
+        Verdict::Late => DhtResponse::Late,
+        Verdict::Unreachable => DhtResponse::Unreachable,
+        Verdict::Stored => DhtResponse::Stored,
+        Verdict::Holds => DhtResponse::Holds,
+        Verdict::Stale => DhtResponse::Stale,
+        Verdict::Deleted => DhtResponse::Deleted,
+        Verdict::Absent => DhtResponse::Absent,
+        Verdict::Refused(_) => DhtResponse::Refused,
     };
     let micros = |duration: Duration| duration.as_micros() as u64;
-    DhtAsked {
+    DhtTraceEntry {
         name: reporter.name(&asked.node),
         id: asked.node,
         rank: asked.rank as u64,
         owner: asked.rank < owners,
         after_us: micros(asked.after),
         took_us: asked.took.map(micros),
-        verdict,
+        response,
         why: match &asked.verdict {
             Verdict::Refused(why) => Some(why.to_string()),
             _ => None,

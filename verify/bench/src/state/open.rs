@@ -226,7 +226,7 @@ async fn await_peer(daemon: &Connections) -> Result<()> {
     let is_in_step = async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let status: Status = serde_json::from_slice(&daemon.get(paths::STATUS).await?)?;
-        ensure!(status.in_step.members == 2, "the peer does not catch up");
+        ensure!(status.in_sync.members == 2, "the peer does not catch up");
         Ok(())
     };
     until(Instant::now(), is_in_step).await.map(drop)

@@ -1,7 +1,6 @@
 //! Plots of a run, as SVG: phi over time, the fraction of hosts that have a write, and missing entries per host.
 
-use chinwag_base::mark::{EDGE, Mark, MarkKind, Rgb};
-use chinwag_base::{Key, Moment, Value};
+use chinwag_base::{HealthKind, Key, MemberHealth, Moment, Value};
 use chinwag_crdt::{Clock, What};
 use chinwag_sim::observation::{Fact, Host, Observation};
 use chinwag_sim::plan::{Action, Plan};
@@ -230,24 +229,21 @@ impl Pictures {
             .y_label_formatter(&|row| self.rows.get(*row as usize).map_or_else(String::new, Host::to_string))
             .draw()?;
         for row in 0..self.rows.len() {
-            let marks: Vec<(f64, MarkKind)> = self
+            let marks: Vec<(f64, HealthKind)> = self
                 .lacking
                 .iter()
-                .map(|(at, all)| (*at, all[row].map_or(Mark::DOWN, Mark::behind).kind()))
+                .map(|(at, all)| (*at, all[row].map_or(MemberHealth::DOWN, MemberHealth::behind).kind()))
                 .collect();
             let mut at = 0;
             // One bar per stretch of equal marks.
             for part in marks.chunk_by(|a, b| a.1 == b.1) {
                 let ((from, kind), next) = (part[0], at + part.len());
                 let until = marks.get(next).map_or(end, |(until, _)| *until);
-                let (bottom, height) = (row as f64, BAR * f64::from(kind.height()) / 100.0);
-                let top = bottom + height;
-                chart.draw_series([Rectangle::new(
-                    [(from, bottom), (until, top)],
-                    colour(kind.light()).filled(),
-                )])?;
-                if kind == MarkKind::InSync {
-                    chart.draw_series([PathElement::new([(from, top), (until, top)], colour(EDGE))])?;
+                let (height, fill) = bar(kind);
+                let (bottom, top) = (row as f64, row as f64 + BAR * height);
+                chart.draw_series([Rectangle::new([(from, bottom), (until, top)], fill.filled())])?;
+                if kind == HealthKind::InSync {
+                    chart.draw_series([PathElement::new([(from, top), (until, top)], IN_SYNC_EDGE)])?;
                 }
                 at = next;
             }
@@ -264,8 +260,15 @@ impl Pictures {
     }
 }
 
-fn colour([r, g, b]: Rgb) -> RGBColor {
-    RGBColor(r, g, b)
+const IN_SYNC_EDGE: RGBColor = RGBColor(0x3f, 0x9d, 0x84);
+
+/// The relative height and the colour of a host's bar.
+fn bar(kind: HealthKind) -> (f64, RGBColor) {
+    match kind {
+        HealthKind::InSync => (1.0, RGBColor(0xcf, 0xea, 0xe1)),
+        HealthKind::Behind => (0.78, RGBColor(0x3a, 0x78, 0xd4)),
+        _ => (0.12, RGBColor(0xc2, 0x34, 0x1a)),
+    }
 }
 
 fn seconds(at: Moment) -> f64 {

@@ -2,7 +2,7 @@
 
 use super::super::file::{self, FILE_BYTES, Update};
 use super::*;
-use chinwag_base::MarkKind;
+use chinwag_base::HealthKind;
 use proptest::prelude::*;
 
 const START: u64 = 1_797_561_454;
@@ -22,28 +22,28 @@ fn ring() -> Ring {
     Ring::new(id(0), 7, at(0.0))
 }
 
-fn sample(n: u64, mark: Mark) -> Sample {
+fn sample(n: u64, mark: MemberHealth) -> Sample {
     Sample { id: id(n), mark, connected: true }
 }
 
 /// The marks of a member in the complete seconds since [`START`].
-fn marks(ring: &Ring, n: u64) -> Vec<MarkKind> {
+fn marks(ring: &Ring, n: u64) -> Vec<HealthKind> {
     let row = ring.members().position(|member| member == id(n)).unwrap();
     let HistoryRows { from_unix_s, rows, .. } = ring.seconds();
     let skipped = (START - from_unix_s) as usize;
-    rows[row].0[skipped..].iter().map(|byte| Mark::from_byte(*byte).kind()).collect()
+    rows[row].0[skipped..].iter().map(|byte| MemberHealth::from_byte(*byte).kind()).collect()
 }
 
 #[test]
 fn a_down_event_between_two_samples_marks_its_second() {
     let mut ring = ring();
     for second in 0..4 {
-        ring.sample(at(f64::from(second) + 0.3), [sample(1, Mark::IN_SYNC)]);
+        ring.sample(at(f64::from(second) + 0.3), [sample(1, MemberHealth::IN_SYNC)]);
         if second == 1 {
-            ring.mark(at(1.5), id(1), Mark::DOWN);
+            ring.mark(at(1.5), id(1), MemberHealth::DOWN);
         }
     }
-    assert_eq!(marks(&ring, 1), [MarkKind::InSync, MarkKind::Down, MarkKind::InSync]);
+    assert_eq!(marks(&ring, 1), [HealthKind::InSync, HealthKind::Down, HealthKind::InSync]);
     assert_eq!(ring.minutes().rows.len(), 2);
 }
 
@@ -52,19 +52,19 @@ fn seconds_are_blank_while_the_process_is_stalled() {
     let mut ring = ring();
     // Sampling every 1.05 s skips a second now and then, which is no stall.
     let drifting = (0..30).map(|n| f64::from(n) * 1.05);
-    drifting.for_each(|second| ring.sample(at(second), [sample(1, Mark::IN_SYNC)]));
-    assert_eq!(marks(&ring, 1), [MarkKind::InSync; 30]);
-    ring.sample(at(35.2), [sample(1, Mark::IN_SYNC)]);
-    ring.sample(at(36.2), [sample(1, Mark::IN_SYNC)]);
+    drifting.for_each(|second| ring.sample(at(second), [sample(1, MemberHealth::IN_SYNC)]));
+    assert_eq!(marks(&ring, 1), [HealthKind::InSync; 30]);
+    ring.sample(at(35.2), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(at(36.2), [sample(1, MemberHealth::IN_SYNC)]);
     assert_eq!(
         marks(&ring, 1)[30..],
         [
-            MarkKind::InSync,
-            MarkKind::Blank,
-            MarkKind::Blank,
-            MarkKind::Blank,
-            MarkKind::Blank,
-            MarkKind::InSync
+            HealthKind::InSync,
+            HealthKind::Blank,
+            HealthKind::Blank,
+            HealthKind::Blank,
+            HealthKind::Blank,
+            HealthKind::InSync
         ]
     );
 }
@@ -73,35 +73,35 @@ fn seconds_are_blank_while_the_process_is_stalled() {
 fn a_clock_step_back_clears_only_future_seconds() {
     let mut ring = ring();
     for second in 0..100 {
-        ring.sample(at(f64::from(second)), [sample(1, Mark::DOWN)]);
+        ring.sample(at(f64::from(second)), [sample(1, MemberHealth::DOWN)]);
     }
     let rev = ring.rows_rev();
-    ring.sample(at(98.0), [sample(1, Mark::IN_SYNC)]);
+    ring.sample(at(98.0), [sample(1, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.rows_rev(), rev, "a small step waits until time has caught up");
-    ring.sample(at(40.0), [sample(1, Mark::IN_SYNC)]);
-    ring.sample(at(41.0), [sample(1, Mark::IN_SYNC)]);
-    ring.sample(at(42.0), [sample(1, Mark::IN_SYNC)]);
+    ring.sample(at(40.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(at(41.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(at(42.0), [sample(1, MemberHealth::IN_SYNC)]);
     assert_ne!(ring.rows_rev(), rev, "clients fetch everything again");
-    assert_eq!(marks(&ring, 1), [&[MarkKind::Down; 41][..], &[MarkKind::InSync]].concat());
+    assert_eq!(marks(&ring, 1), [&[HealthKind::Down; 41][..], &[HealthKind::InSync]].concat());
 }
 
 #[test]
 fn a_client_gets_a_delta_unless_the_rows_changed_or_it_is_too_old() {
     let mut ring = ring();
     for second in 0..10 {
-        ring.sample(at(f64::from(second)), [sample(0, Mark::IN_SYNC), sample(1, Mark::DOWN)]);
+        ring.sample(at(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
         ring.count_write(at(f64::from(second)));
     }
     let rev = ring.rows_rev();
     let since = ring.since(START + 6, rev).unwrap().seconds;
-    let column = Base64(vec![Mark::IN_SYNC.byte(), Mark::DOWN.byte()]);
+    let column = Base64(vec![MemberHealth::IN_SYNC.byte(), MemberHealth::DOWN.byte()]);
     assert_eq!((since.from_unix_s, since.columns), (START + 7, vec![column; 2]));
     assert_eq!(since.writes.0, [1, 1]);
     // The present second is not complete.
     assert_eq!(ring.since(START + 8, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(u64::MAX, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(START - 1_000, rev), None, "the ring has moved on");
-    ring.sample(at(10.0), [sample(2, Mark::IN_SYNC)]);
+    ring.sample(at(10.0), [sample(2, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.since(START + 6, rev), None, "a member came");
 }
 
@@ -109,30 +109,34 @@ fn a_client_gets_a_delta_unless_the_rows_changed_or_it_is_too_old() {
 fn faulty_and_connected_members_get_rows_first() {
     let mut ring = ring();
     let rows = HISTORY_ROWS_MAX as u64;
-    let all = |mark: fn(u64) -> Mark| {
+    let all = |mark: fn(u64) -> MemberHealth| {
         (0..2 * rows).map(move |n| Sample { connected: n % 2 == 0, ..sample(n, mark(n)) })
     };
-    ring.sample(at(0.0), all(|_| Mark::IN_SYNC));
+    ring.sample(at(0.0), all(|_| MemberHealth::IN_SYNC));
     assert!(ring.members().all(|id| id.as_bytes()[7] % 2 == 0), "connected members come first");
     let is_bad = |n: u64| (n % 2 == 1 && n < 101) || n == 3;
-    ring.sample(at(1.0), all(|n| if n % 2 == 1 && n < 101 { Mark::DOWN } else { Mark::IN_SYNC }));
+    ring.sample(
+        at(1.0),
+        all(|n| if n % 2 == 1 && n < 101 { MemberHealth::DOWN } else { MemberHealth::IN_SYNC }),
+    );
     let has_row = |ring: &Ring, n| ring.members().any(|member| member == id(n));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // They keep it when they have recovered, because the outage is still on the page.
-    (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| Mark::IN_SYNC)));
+    (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| MemberHealth::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // An event of a member without a row is recorded in `others`.
     let rowless = (0..2 * rows).find(|n| !has_row(&ring, *n)).unwrap();
-    ring.mark(at(500.0), id(rowless), Mark::DOWN);
-    ring.sample(at(501.0), all(|_| Mark::IN_SYNC));
-    assert_eq!(ring.seconds().others.0.last(), Some(&Mark::DOWN.byte()));
+    ring.mark(at(500.0), id(rowless), MemberHealth::DOWN);
+    ring.sample(at(501.0), all(|_| MemberHealth::IN_SYNC));
+    assert_eq!(ring.seconds().others.0.last(), Some(&MemberHealth::DOWN.byte()));
 }
 
 #[test]
 fn memory_is_bounded_under_churn_of_4_096_members() {
     let mut ring = ring();
     for round in 0..400_u64 {
-        let marks = [Mark::IN_SYNC, Mark::DOWN, Mark::behind(9), Mark::INDIRECT];
+        let marks =
+            [MemberHealth::IN_SYNC, MemberHealth::DOWN, MemberHealth::behind(9), MemberHealth::INDIRECT];
         let members = (0..4_096).map(|n| Sample {
             connected: n % 32 == round % 32,
             ..sample(1 + n + round * 100, marks[((n + round) % 4) as usize])
@@ -147,11 +151,11 @@ fn memory_is_bounded_under_churn_of_4_096_members() {
 #[test]
 fn the_row_of_a_removed_member_is_dropped_after_a_day() {
     let mut ring = ring();
-    ring.sample(at(0.0), [sample(0, Mark::IN_SYNC), sample(1, Mark::DOWN)]);
+    ring.sample(at(0.0), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
     let day = 86_400.0;
-    ring.sample(at(day - 120.0), [sample(0, Mark::IN_SYNC)]);
+    ring.sample(at(day - 120.0), [sample(0, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.members().count(), 2);
-    ring.sample(at(day + 60.0), [sample(0, Mark::IN_SYNC)]);
+    ring.sample(at(day + 60.0), [sample(0, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.members().collect::<Vec<_>>(), [id(0)]);
 }
 
@@ -161,8 +165,8 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
     let path = dir.path().join("history");
     let mut ring = ring();
     for second in 0..600 {
-        let mark = if (200..230).contains(&second) { Mark::DOWN } else { Mark::IN_SYNC };
-        ring.sample(at(f64::from(second)), [sample(0, Mark::IN_SYNC), sample(1, mark)]);
+        let mark = if (200..230).contains(&second) { MemberHealth::DOWN } else { MemberHealth::IN_SYNC };
+        ring.sample(at(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, mark)]);
         if second == 300 {
             Update::full(&ring, id(0)).write(&path).unwrap();
         }
@@ -210,11 +214,11 @@ proptest! {
         let mut now = at(0.0);
         for (ms, member, byte, is_event) in steps {
             now = now.plus_ms(ms);
-            let mark = Mark::from_byte(byte);
+            let mark = MemberHealth::from_byte(byte);
             if is_event {
                 ring.mark(now, id(member), mark);
             } else {
-                ring.sample(now, [sample(member, mark), sample((member + 1) % 6, Mark::IN_SYNC)]);
+                ring.sample(now, [sample(member, mark), sample((member + 1) % 6, MemberHealth::IN_SYNC)]);
             }
         }
         let (seconds, minutes) = (ring.seconds(), ring.minutes());
@@ -239,7 +243,7 @@ proptest! {
         let (mut rev, mut rows, mut next) = (0, Vec::new(), 0);
         for (ms, member, byte) in steps {
             now = now.plus_ms(ms);
-            ring.sample(now, [sample(member, Mark::from_byte(byte))]);
+            ring.sample(now, [sample(member, MemberHealth::from_byte(byte))]);
             match ring.since(next - u64::from(next > 0), rev) {
                 Some(since) => {
                     prop_assert_eq!(since.seconds.from_unix_s, next);

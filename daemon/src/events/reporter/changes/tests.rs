@@ -15,12 +15,12 @@ type Leaves = BTreeMap<(String, Vec<String>, CellKind), Leaf>;
 
 /// Applies a change as `docs/src/reference/http.md` specifies.
 fn follow(mirror: &mut Leaves, change: &Change) {
-    let Change { key, field, what, beside, .. } = change;
+    let Change { key, field, what, other_kinds, .. } = change;
     mirror.retain(|(of, at, kind), _| {
         let is_here = of == key && at == field;
         let is_beneath = of == key && at.len() > field.len() && at.starts_with(field);
-        let goes = Some(*kind) != what.kind() && !beside.contains(kind);
-        let goes_beneath = !beside.contains(&CellKind::Map);
+        let goes = Some(*kind) != what.kind() && !other_kinds.contains(kind);
+        let goes_beneath = !other_kinds.contains(&CellKind::Map);
         !(is_here && goes || is_beneath && goes_beneath)
     });
     let Some(kind) = what.kind() else { return };
@@ -28,12 +28,12 @@ fn follow(mirror: &mut Leaves, change: &Change) {
     let leaf = mirror.entry(place.clone()).or_default();
     let one = |bytes: &[u8]| Leaf::from([bytes.to_vec()]);
     match what {
-        What::Set { value } | What::Merge { value } => *leaf = one(value.as_bytes()),
-        What::Incr { count, .. } => *leaf = one(count.to_string().as_bytes()),
-        What::Enable {} => *leaf = one(b""),
-        What::Add { value } => drop(leaf.insert(value.as_bytes().to_vec())),
-        What::Rm { value } => drop(leaf.remove(value.as_bytes())),
-        What::Disable {} | What::Del {} => leaf.clear(),
+        AppliedOp::Set { value } | AppliedOp::Merge { value } => *leaf = one(value.as_bytes()),
+        AppliedOp::Incr { count, .. } => *leaf = one(count.to_string().as_bytes()),
+        AppliedOp::Enable {} => *leaf = one(b""),
+        AppliedOp::Add { value } => drop(leaf.insert(value.as_bytes().to_vec())),
+        AppliedOp::Rm { value } => drop(leaf.remove(value.as_bytes())),
+        AppliedOp::Disable {} | AppliedOp::Del {} => leaf.clear(),
     }
     if leaf.is_empty() {
         mirror.remove(&place);
@@ -90,7 +90,7 @@ impl Watched {
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
         prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, told as {:?}", changes, seen);
         for change in &seen {
-            if let What::Set { value } | What::Merge { value } = &change.what {
+            if let AppliedOp::Set { value } | AppliedOp::Merge { value } = &change.what {
                 prop_assert!(
                     !change.concurrent || !change.was.contains(value),
                     "the winner is no loser: {:?}",

@@ -1,0 +1,150 @@
+//! A member's liveness and replication state at one moment, as one byte.
+//!
+//! The daemon's history stores one for each member and second; `chinwag top` and the web page draw them.
+
+/// A member's state, as one observer sees it. Values are ordered by severity, so a coarser picture is the maximum of a
+/// finer one, and a fault of one second remains visible.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct MemberHealth(u8);
+
+/// The kind of a [`MemberHealth`], without its degree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum HealthKind {
+    /// Nothing is recorded: the observer was off or paused, or did not know the member yet.
+    Blank,
+    /// The member is stopped.
+    Stopped,
+    /// The member is alive according to others. The observer is not connected to it.
+    Indirect,
+    /// The member answers and has every write.
+    InSync,
+    /// The member answers, and has lacked a write for at least a second.
+    Behind,
+    /// The member is alive in the member list, but has not answered for some seconds.
+    Silent,
+    /// The member is suspected.
+    Suspect,
+    /// The member is down.
+    Down,
+}
+
+impl MemberHealth {
+    /// Nothing is recorded.
+    pub const BLANK: MemberHealth = MemberHealth(0x00);
+    /// The member is stopped.
+    pub const STOPPED: MemberHealth = MemberHealth(0x10);
+    /// The member is alive according to others.
+    pub const INDIRECT: MemberHealth = MemberHealth(0x20);
+    /// The member has every write.
+    pub const IN_SYNC: MemberHealth = MemberHealth(0x30);
+    /// The member is down.
+    pub const DOWN: MemberHealth = MemberHealth(0x60);
+
+    /// A member that lacks this many writes; the degree is 1 + log₂ of them.
+    pub const fn behind(writes: u64) -> MemberHealth {
+        match writes.checked_ilog2() {
+            None => MemberHealth::IN_SYNC,
+            Some(log) => MemberHealth(0x30 | if log < 14 { log as u8 + 1 } else { 15 }),
+        }
+    }
+
+    /// A member that has not answered for some seconds, with its suspicion level φ (see `chinwag-membership`).
+    pub fn silent(phi: f64) -> MemberHealth {
+        MemberHealth(0x40 | degree(phi))
+    }
+
+    /// A suspected member, with its suspicion level φ.
+    pub fn suspect(phi: f64) -> MemberHealth {
+        MemberHealth(0x50 | degree(phi))
+    }
+
+    /// The byte, as the daemon's history stores and sends it.
+    pub const fn byte(self) -> u8 {
+        self.0
+    }
+
+    /// Decodes a byte. An unknown byte, of a later version, is the nearest less severe kind.
+    pub const fn from_byte(byte: u8) -> MemberHealth {
+        MemberHealth(byte)
+    }
+
+    /// The kind, without the degree.
+    pub const fn kind(self) -> HealthKind {
+        match self.0 {
+            0x00..=0x0f => HealthKind::Blank,
+            0x10..=0x1f => HealthKind::Stopped,
+            0x20..=0x2f => HealthKind::Indirect,
+            0x30 => HealthKind::InSync,
+            0x31..=0x3f => HealthKind::Behind,
+            0x40..=0x4f => HealthKind::Silent,
+            0x50..=0x5f => HealthKind::Suspect,
+            0x60.. => HealthKind::Down,
+        }
+    }
+}
+
+/// φ as a degree of 0 to 15.
+fn degree(phi: f64) -> u8 {
+    phi.clamp(0.0, 15.0) as u8
+}
+
+impl HealthKind {
+    /// All kinds, the least severe first.
+    pub const ALL: [HealthKind; 8] = [
+        HealthKind::Blank,
+        HealthKind::Stopped,
+        HealthKind::Indirect,
+        HealthKind::InSync,
+        HealthKind::Behind,
+        HealthKind::Silent,
+        HealthKind::Suspect,
+        HealthKind::Down,
+    ];
+
+    /// The state in words.
+    pub const fn name(self) -> &'static str {
+        match self {
+            HealthKind::Blank => "nothing recorded",
+            HealthKind::Stopped => "stopped",
+            HealthKind::Indirect => "alive, as others say",
+            HealthKind::InSync => "in sync",
+            HealthKind::Behind => "behind",
+            HealthKind::Silent => "not heard",
+            HealthKind::Suspect => "suspected",
+            HealthKind::Down => "down",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_ordered_by_severity() {
+        let values = [
+            MemberHealth::BLANK,
+            MemberHealth::STOPPED,
+            MemberHealth::INDIRECT,
+            MemberHealth::IN_SYNC,
+            MemberHealth::behind(1),
+            MemberHealth::behind(u64::MAX),
+            MemberHealth::silent(3.0),
+            MemberHealth::suspect(0.5),
+            MemberHealth::suspect(f64::INFINITY),
+            MemberHealth::DOWN,
+        ];
+        assert!(values.is_sorted_by(|a, b| a < b), "{values:?}");
+        let mut kinds = values.map(MemberHealth::kind).to_vec();
+        kinds.dedup();
+        assert_eq!(kinds, HealthKind::ALL);
+        assert_eq!((MemberHealth::behind(0), MemberHealth::behind(16).byte()), (MemberHealth::IN_SYNC, 0x35));
+    }
+
+    #[test]
+    fn every_byte_has_a_kind_and_round_trips() {
+        let kinds: Vec<HealthKind> = (0..=255).map(|byte| MemberHealth::from_byte(byte).kind()).collect();
+        assert!(kinds.is_sorted());
+        assert!((0..=255).all(|byte| MemberHealth::from_byte(byte).byte() == byte));
+    }
+}
