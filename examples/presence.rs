@@ -48,7 +48,7 @@ fn main() -> Outcome<()> {
         show(&clients[2], 3).await
     })?;
 
-    println!("bob crashes, without a word");
+    println!("bob crashes");
     let crashed = Instant::now();
     bob_runtime.shutdown_timeout(Duration::from_secs(1));
     // Dropped only now, because dropping the handle earlier would send a goodbye.

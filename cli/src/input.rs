@@ -124,7 +124,7 @@ impl Line {
             [b'[', ..] => {
                 failure.because("it is a JSON array, not one object a line").hint("jq -c '.[]' FILE")
             }
-            b"{" => failure.because("the object goes on in the next line").hint("jq -c . FILE"),
+            b"{" => failure.because("the object continues on the next line").hint("jq -c . FILE"),
             bytes if self.is_last && !bytes.ends_with(b"}") => {
                 failure.because("the input ends within this line")
             }
@@ -177,7 +177,7 @@ mod tests {
             why(b"[{}]"),
             "line 1: no: it is a JSON array, not one object a line; try: jq -c '.[]' FILE"
         );
-        assert_eq!(why(b"{\n"), "line 1: no: the object goes on in the next line; try: jq -c . FILE");
+        assert_eq!(why(b"{\n"), "line 1: no: the object continues on the next line; try: jq -c . FILE");
         assert_eq!(why(b"{\"key\":\"a"), "line 1: no: the input ends within this line");
         assert_eq!(why(b"{\"key\":\"a\n"), "line 1: no: why");
     }

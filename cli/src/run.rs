@@ -26,7 +26,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => {
             let failure =
-                Failure::new(Kind::Permission, "the system gives no event queue").because(error.to_string());
+                Failure::new(Kind::Permission, "cannot start the async runtime").because(error.to_string());
             return finish(Err(failure.into()), &mut out);
         }
     };

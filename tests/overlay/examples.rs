@@ -72,7 +72,7 @@ async fn presence_ends_with_the_process() {
             "  ada offers web :8080",
             "  bob offers db :5432",
             "  cleo offers mail :25",
-            "bob crashes, without a word",
+            "bob crashes",
             "  ada offers web :8080",
             "  cleo offers mail :25",
             "cleo leaves",

@@ -128,7 +128,7 @@ async fn members_that_are_offline_for_long_are_evicted_together() {
     ground.type_in("-n ada evict --offline-for 0s").await.exits(4).says("--yes");
     ground.type_in("-n ada evict --offline-for 0s --dry-run").await.exits(0).says("cleo has been offline");
     assert!(ada.sees("cleo").await.is_some());
-    assert_eq!(ground.type_in("-n ada evict --offline-for 0s --yes").await.exits(0).out, "✓ cleo is out\n");
+    assert_eq!(ground.type_in("-n ada evict --offline-for 0s --yes").await.exits(0).out, "✓ cleo evicted\n");
     is_removed("cleo", Removal::Evicted, &bob).await;
     assert!(ada.sees("bob").await.is_some());
 }

@@ -362,19 +362,19 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
         &ground,
         r#"
         $ chinwag import torn
-        ! error: line 3: this is no line of an export
+        ! error: line 3: this is not a line of an export
         !   [..]
         ? 2
         $ chinwag import foreign
-        ! error: line 3: this is no line of an export
+        ! error: line 3: this is not a line of an export
         !   it is chinwag.keys/1, and chinwag.cell/1 was expected
         ? 2
         $ chinwag import kind
-        ! error: line 3: this is no line of an export
+        ! error: line 3: this is not a line of an export
         !   unknown variant [..]
         ? 2
         $ chinwag import base64
-        ! error: line 3: this is no line of an export
+        ! error: line 3: this is not a line of an export
         !   [..]
         ? 2
         $ chinwag import key

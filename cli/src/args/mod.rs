@@ -82,7 +82,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
     ("Members", &["evict", "grant", "grants", "root"]),
     (
-        "Look",
+        "Inspect",
         &["status", "members", "logs", "wait", "top", "explain", "reach", "diff", "web", "doctor", "check"],
     ),
     (
@@ -163,7 +163,7 @@ mod tests {
             assert!(sub.get_about().is_some(), "{}", sub.get_name());
         }
         let help = Cli::grouped().render_help().to_string();
-        assert!(help.contains("\nLook:\n  status   "), "{help}");
+        assert!(help.contains("\nInspect:\n  status   "), "{help}");
         assert!(help.contains("--json"), "{help}");
     }
 

@@ -80,7 +80,7 @@ impl BatchArgs {
                 return Err(at_line(*number, failure));
             }
             let op = Operation::from_json(bytes).map_err(|why| {
-                line.unparsed("this is no operation", why).because("nothing of the batch is written")
+                line.unparsed("this is not a valid operation", why).because("nothing of the batch is written")
             })?;
             ops.push(op);
             numbers.push(*number);

@@ -24,12 +24,12 @@ fn summary(compacted: &Compacted) -> String {
     let Compacted { before_bytes, after_bytes, log_entries, log_for } = compacted;
     let (before, after) = (human::size(*before_bytes), human::size(*after_bytes));
     let size = match before_bytes.saturating_sub(*after_bytes) {
-        0 => format!("the store has {after}, and none to give back"),
-        saved => format!("the store had {before}, and has {after}: {} given back", human::size(saved)),
+        0 => format!("the store has {after}, and nothing to free"),
+        saved => format!("the store had {before}, and has {after}: {} freed", human::size(saved)),
     };
     let log = match (*log_entries, log_for.as_slice()) {
         (0, _) => "; its log is empty".to_owned(),
-        (n, []) => format!("; {} of its log go with the next round", count(n, "write")),
+        (n, []) => format!("; {} of its log will be dropped in the next round", count(n, "write")),
         (n, names) => format!("; {} of its log are kept for {}", count(n, "write"), list(names)),
     };
     size + &log
@@ -47,11 +47,11 @@ mod tests {
         };
         assert_eq!(
             of(4 << 20, 1 << 20, 0, &[]),
-            "the store had 4.0 MiB, and has 1.0 MiB: 3.0 MiB given back; its log is empty"
+            "the store had 4.0 MiB, and has 1.0 MiB: 3.0 MiB freed; its log is empty"
         );
         assert_eq!(
             of(1 << 20, 1 << 20, 2, &["beta", "gamma"]),
-            "the store has 1.0 MiB, and none to give back; 2 writes of its log are kept for beta and gamma"
+            "the store has 1.0 MiB, and nothing to free; 2 writes of its log are kept for beta and gamma"
         );
     }
 }

@@ -63,7 +63,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     }
     if diff.beyond_log > 0 {
         let n = count(diff.beyond_log, "write");
-        lines.push(format!("{n} of them are no longer in the log; it will receive whole values instead"));
+        lines.push(format!("{n} of them are no longer in the log; it will receive them by state transfer"));
     }
     for writer in &diff.we_lack {
         let is = if writer.writes == 1 { "is" } else { "are" };
@@ -112,7 +112,7 @@ mod tests {
             summary(&both),
             [
                 "gamma may lack 1,204 writes",
-                "4 writes of them are no longer in the log; it will receive whole values instead",
+                "4 writes of them are no longer in the log; it will receive them by state transfer",
                 "1 write by alpha is missing here",
             ]
         );

@@ -84,7 +84,7 @@ impl EvictArgs {
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
         context.out.done(&format!(
-            "{} is out: {informed} of {} told after {}",
+            "{} evicted: {informed} of {} informed after {}",
             printable(name),
             text::count(*connected as u64, "connected member"),
             human::duration_ms(*after_ms as f64)
@@ -95,7 +95,8 @@ impl EvictArgs {
 
 fn describe(plan: &Evicted) -> String {
     let name = printable(&plan.name);
-    let mut text = format!("{name} ({}) goes out for good, and keeps the keys that it has.", plan.id.short());
+    let mut text =
+        format!("{name} ({}) is removed permanently, and keeps the keys that it has.", plan.id.short());
     for (evicted, what) in
         [(false, "has invited members, which stay"), (true, "has evicted nodes, which stay out")]
     {

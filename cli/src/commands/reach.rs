@@ -45,17 +45,17 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {
         [] => String::new(),
-        [one] => format!(" {one} is offline and was not called."),
+        [one] => format!(" {one} is offline and was not asked."),
         [first, .., last] if down.len() > NAMED_MAX => {
             format!(
-                " {} are offline and were not called: {first} to {last}.",
+                " {} are offline and were not asked: {first} to {last}.",
                 count(down.len() as u64, "member")
             )
         }
-        _ => format!(" {} are offline and were not called.", text::list(&down)),
+        _ => format!(" {} are offline and were not asked.", text::list(&down)),
     };
     if all - reach.down.len() == 1 {
-        return format!("There is no other member to call.{down}");
+        return format!("There is no other member to ask.{down}");
     }
     let well = if exit == Exit::Yes { ", and all reach each other" } else { "" };
     format!("{answers} of {} answered within {after}{well}.{down}", count(all as u64, "member"))
@@ -70,10 +70,10 @@ fn silent(reach: &Reach) -> Vec<Vec<String>> {
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to it.
         let heard = match failing {
-            n if n == all => "; no member hears it".to_owned(),
-            0 => "; the other members do not miss it".to_owned(),
-            1 => "; 1 member does not hear it".to_owned(),
-            n => format!("; {n} members do not hear it"),
+            n if n == all => "; no member reaches it".to_owned(),
+            0 => "; no other member reports it as unreachable".to_owned(),
+            1 => "; 1 member does not reach it".to_owned(),
+            n => format!("; {n} members do not reach it"),
         };
         vec![printable(&member.name).into_owned(), format!("no answer{state}{heard}")]
     };
@@ -100,7 +100,7 @@ fn pairs(reach: &Reach) -> Vec<Vec<String>> {
             });
         }
         if answer.more > 0 {
-            let more = format!("{} more members that it does not hear", text::thousands(answer.more.into()));
+            let more = format!("{} more members that it does not reach", text::thousands(answer.more.into()));
             rows.push(vec!["…".to_owned(), by, more]);
         }
     }

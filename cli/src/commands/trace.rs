@@ -104,7 +104,7 @@ fn how(member: &TraceMember) -> String {
         TracePath::Pushed => format!("pushed by {from}"),
         TracePath::Relayed => format!("relayed by {from}"),
         TracePath::Synced => format!("fetched from {from}"),
-        TracePath::Transferred => format!("in a whole value from {from}"),
+        TracePath::Transferred => format!("by state transfer from {from}"),
         TracePath::Forgotten => "has it, but does not remember how it arrived".to_owned(),
         TracePath::Lacks => "does not have it".to_owned(),
         TracePath::Silent => "does not answer".to_owned(),
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_missing_source_and_a_cycle_of_sources_are_shown() {
         let gone = of(vec![member(3, TracePath::Transferred, Some(9), Some(5))]);
-        assert_eq!(gone, ["m3 | 5 ms | in a whole value from m9"]);
+        assert_eq!(gone, ["m3 | 5 ms | by state transfer from m9"]);
         let circle = of(vec![
             member(2, TracePath::Synced, Some(3), Some(5)),
             member(3, TracePath::Synced, Some(2), Some(6)),

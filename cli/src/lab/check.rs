@@ -116,7 +116,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
         0 => "every time within its budget".to_owned(),
         n => format!("{} over budget", text::count(n as u64, "time")),
     };
-    context.out.done(&format!("{daemons} daemons behave; {over}."))?;
+    context.out.done(&format!("{daemons} daemons passed; {over}."))?;
     Ok(Exit::Yes)
 }
 
@@ -263,7 +263,11 @@ impl Check<'_> {
         self.wait_for_state(&name, |state| state != MemberState::Alive, "suspect").await?;
         self.pass(format!("{name} killed with -9, suspected by all"), begun.elapsed(), Some(SUSPECT_BUDGET))?;
         self.wait_for_state(&name, |state| state == MemberState::Down, "see down").await?;
-        self.pass(format!("{name} down for all, nobody else accused"), begun.elapsed(), Some(DOWN_BUDGET))?;
+        self.pass(
+            format!("{name} down for all, no other member accused"),
+            begun.elapsed(),
+            Some(DOWN_BUDGET),
+        )?;
         let begun = Instant::now();
         let reader = &self.lab.children[1];
         find_record(reader).await?;
@@ -305,9 +309,11 @@ impl Check<'_> {
         self.wait_for_state(&name, |state| state == MemberState::Stopped, "see that it stopped").await?;
         let took = begun.elapsed();
         if !self.lab.children[stopping].wait_until_ended(begun + STEP_TIMEOUT).await {
-            return Err(
-                Failure::new(Kind::CheckFailed, format!("{name} said goodbye but did not end")).into()
-            );
+            return Err(Failure::new(
+                Kind::CheckFailed,
+                format!("{name} announced its stop but did not exit"),
+            )
+            .into());
         }
         check_clean_exit(&self.lab.children[stopping])?;
         self.pass(format!("{name} stopped cleanly, seen by all"), took, Some(GOODBYE_BUDGET))

@@ -49,10 +49,10 @@ async fn a_failed_batch_names_the_failing_line() {
 
     let result = async |text: &str| env.chinwag(&["batch", &file(&env, text)]).await;
     let bad = result(&format!("{OPS}{{\"op\":\"set\",\"key\":\"k\",\"valeu\":\"v\"}}\n")).await;
-    let why = "error: line 4: this is no operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing of the batch is written\n";
+    let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing of the batch is written\n";
     assert_eq!(bad, output(2, "", why));
     for (text, respond) in [
-        ("{", "line 1: this is no operation"),
+        ("{", "line 1: this is not a valid operation"),
         ("[]", "it is a JSON array, not one object a line"),
         ("7\n", "an operation is an object"),
         (r#"{"op":"steal","key":"k"}"#, "there is no value `steal`"),

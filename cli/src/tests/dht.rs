@@ -138,7 +138,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     std::fs::write(path("out"), "as it was").unwrap();
     let got = env.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
     assert_eq!(got.exit, "2", "{}", got.err);
-    assert!(got.err.contains("524288 of 600000 bytes had come"), "{}", got.err);
+    assert!(got.err.contains("524288 of 600000 bytes were received"), "{}", got.err);
     assert_eq!(std::fs::read(path("out")).unwrap(), b"as it was");
     let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names.len(), 2, "{names:?}");

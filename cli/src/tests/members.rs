@@ -280,15 +280,15 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
     assert_eq!(env.chinwag(&["reach"]).await, output(0, out, ""));
     assert_eq!(
         env.chinwag(&["reach"]).await,
-        output(0, "There is no other member to call. eta is offline and was not called.\n", "")
+        output(0, "There is no other member to ask. eta is offline and was not asked.\n", "")
     );
     let out = "\
-3 of 13 members answered within 4.0 s. 9 members are offline and were not called: eta-0 to eta-8.
+3 of 13 members answered within 4.0 s. 9 members are offline and were not asked: eta-0 to eta-8.
 MEMBER  WHAT
-delta   no answer, suspect; 2 members do not hear it
+delta   no answer, suspect; 2 members do not reach it
 FROM   TO          WHAT
 gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
-…      be\\u{1b}ta  1,200 more members that it does not hear
+…      be\\u{1b}ta  1,200 more members that it does not reach
 alpha  gamma       connected, but gamma receives nothing
 gamma  beta        no connection can be opened
 ";

@@ -30,7 +30,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     let first = ready(4) + &sse_event("change", to_json(&change("a", 5)));
     let second = sse_event("change", to_json(&change("b", 6))) + &ready(6);
     let cell = Cell::new("k", Content::Counter { count: Count(7) });
-    let reset = Reset { message: "the position is of another life".into() };
+    let reset = Reset { message: "the position is of another generation".into() };
     let third = sse_event("reset", to_json(&reset)) + &sse_event("cell", to_json(&cell)) + &ready(9);
     let asked = Mutex::new(0);
     let env = TestEnv::with_daemon(move |request| {
@@ -55,7 +55,9 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     assert_eq!(result.out, line("a") + &line("b") + now + &line("c"), "{result:?}");
     assert_eq!(result.err.matches("the daemon stopped; waiting for it").count(), 3, "{result:?}");
     assert!(
-        result.err.contains("changes are missing: the position is of another life; current values follow")
+        result
+            .err
+            .contains("changes are missing: the position is of another generation; current values follow")
     );
     let paths: Vec<String> = env.fakes[0].requests().into_iter().map(|request| request.path).collect();
     let positions: Vec<&str> =

@@ -137,7 +137,7 @@ impl Drop for ChunkFetch {
 }
 
 fn incomplete(failure: Failure, written: u64, total: u64) -> Failure {
-    failure.because(format!("{written} of {total} bytes had come"))
+    failure.because(format!("{written} of {total} bytes were received"))
 }
 
 fn unwritable(error: &std::io::Error) -> Failure {

@@ -36,7 +36,7 @@ pub(crate) fn read(
     while let Some(line) = lines.next()? {
         verifier.line(&line.bytes).map(drop).or_else(|damage| judge(damage, line.number))?;
         let cell =
-            from_json(&line.bytes).map_err(|why| line.unparsed("this is no line of an export", why))?;
+            from_json(&line.bytes).map_err(|why| line.unparsed("this is not a line of an export", why))?;
         if is_wanted(&cell) {
             cells.push((line.number, cell));
         }

@@ -40,7 +40,7 @@ fn target(text: &str) -> Result<Target<'_>, Failure> {
         (Ok(hash), _) => Ok(Target::Blob(hash)),
         (Err(_), None) => Ok(Target::Cell(text)),
         (Err(error), Some(_)) => {
-            Err(Failure::new(Kind::BadRequest, "this is no blob's hash").because(error.to_string()))
+            Err(Failure::new(Kind::BadRequest, "this is not a blob's hash").because(error.to_string()))
         }
     }
 }

@@ -12,7 +12,7 @@ const COLUMNS: [(&str, Align); 5] = [
     ("NAME", Align::Left),
     ("RTT", Align::Right),
     ("ASKED, ANSWERED", Align::Left),
-    ("VERDICT", Align::Left),
+    ("RESPONSE", Align::Left),
 ];
 
 /// A table with its heading; empty if no member was asked.
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(
             rows,
             [
-                "RANK  NAME                        RTT  ASKED, ANSWERED                   VERDICT",
+                "RANK  NAME                        RTT  ASKED, ANSWERED                   RESPONSE",
                 "   0  alpha                    1.2 ms  ├──────────────────────────────●  holds",
                 "   1  beta                          –  ├╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌╌  late",
                 "   2  al\\u{1b}[2J (stands in)  600 µs                 ├───────────────●  absent",

@@ -53,7 +53,7 @@ pub(super) async fn evict(
         match client.evict(&request).await {
             Ok(evicted) => {
                 if !context.out.json(&evicted)? && !dry_run {
-                    context.out.done(&format!("{} is out", printable(&evicted.name)))?;
+                    context.out.done(&format!("{} evicted", printable(&evicted.name)))?;
                 }
             }
             Err(failure) => {

@@ -141,7 +141,7 @@ impl MergeOutcome {
                 "{brought}Left behind, because {overlay} has other values: {keys}\n  to replace those of all members: chinwag import --existing overwrite {file}"
             ),
             LeftReason::NotInSync => format!(
-                "{brought}Left behind, because the state of {overlay} has not arrived yet: {keys}\n  once `chinwag status` shows it in step: chinwag import --existing skip {file}"
+                "{brought}Left behind, because the state of {overlay} has not arrived yet: {keys}\n  once `chinwag status` shows it in sync: chinwag import --existing skip {file}"
             ),
         }
     }

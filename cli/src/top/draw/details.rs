@@ -156,7 +156,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
 
 /// The connectivity as a matrix: a row is the receiver, a column the sender.
 pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
-    let asked = "Calling all members…";
+    let asked = "Asking all members…";
     let Some(Detail::Reach(reach)) = answer(canvas, model, first, asked) else { return };
     let Reach { answers, missing, down, after_ms } = reach;
     let has_answered = |id| answers.iter().any(|answer| answer.id == id);
@@ -177,7 +177,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
         list(&members.iter().map(|m| short(&m.name)).take(8).collect::<Vec<_>>())
     };
     let heading = match (&pairs[..], missing.len()) {
-        ([], 0) if answers.len() < 2 => "There is no other member to call.".into(),
+        ([], 0) if answers.len() < 2 => "There is no other member to ask.".into(),
         ([], 0) if !down.is_empty() => {
             format!("{} of {} members reach each other.", answers.len(), answers.len() + down.len())
         }
@@ -189,12 +189,12 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     };
     let all = answers.len() + missing.len() + down.len();
     let mut line = format!(
-        "{} of {all} answered within {}. A row listens, a column speaks.",
+        "{} of {all} answered within {}. Each row receives from each column.",
         answers.len(),
         human::duration_ms(*after_ms)
     );
     if !down.is_empty() {
-        line += &format!(" Not called, because offline: {}.", names(down));
+        line += &format!(" Not asked, because offline: {}.", names(down));
     }
     let y = sentence(canvas, first, &heading, &line) + 1;
     let name =

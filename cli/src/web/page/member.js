@@ -91,7 +91,7 @@ function missing(diff) {
   return [
     h("ul.list", diff.keys.slice(0, KEYS).map(key), diff.we_lack.map(here)),
     more > 0 && h("p.muted.note", `and ${count(more, "more key")}`),
-    diff.beyond_log > 0 && h("p.muted.note", `${count(diff.beyond_log, "write")} will arrive as whole values.`),
+    diff.beyond_log > 0 && h("p.muted.note", `${count(diff.beyond_log, "write")} will arrive by state transfer.`),
   ];
 }
 

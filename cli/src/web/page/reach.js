@@ -28,7 +28,7 @@ function conclusion(reach, broken) {
   }
   if (missing.length > 3) return `${missing.length} of ${all} members don't answer.`;
   if (missing.length) return `${list(missing)} ${missing.length === 1 ? "doesn't" : "don't"} answer.`;
-  if (reach.answers.length === 1) return "There is no other member to call.";
+  if (reach.answers.length === 1) return "There is no other member to ask.";
   return `${reach.down.length ? `${reach.answers.length} of ${all}` : "All"} members reach each other.`;
 }
 
@@ -39,9 +39,9 @@ function details(reach, broken) {
   const isAlone = reach.answers.length + reach.missing.length === 1;
   const line = isAlone ? [] : [`${answers} within ${duration(reach.after_ms)}.`];
   if (broken.length && reach.answers.length > 2) line.push("Other members hear them, so they are not down.");
-  if (down.length > 3) line.push(`${down.length} members are offline, and were not called.`);
+  if (down.length > 3) line.push(`${down.length} members are offline, and were not asked.`);
   else if (down.length)
-    line.push(`${list(down)} ${are(down)} offline, and ${down.length === 1 ? "was" : "were"} not called.`);
+    line.push(`${list(down)} ${are(down)} offline, and ${down.length === 1 ? "was" : "were"} not asked.`);
   return line.join(" ");
 }
 
@@ -73,7 +73,7 @@ function matrix(reach, broken) {
     h(
       "table",
       { class: "matrix", style: { maxWidth: `${72 * (names.length + 1)}px` } },
-      h("caption.off", "A row listens, a column speaks."),
+      h("caption.off", "Each row receives from each column."),
       h(
         "thead",
         h(
@@ -100,7 +100,7 @@ export const reach = {
     if (!known) return screenHead(page, "Asking all members…", "Each reports the members that it hears.");
     if (known.reply.kind) return [screenHead(page, "There is no answer.", known.reply.message), h("div.row.tools", again)];
     const broken = unreachablePairs(known.reply);
-    const asked = `Asked at ${clock(known.at)}. A row listens, a column speaks.`;
+    const asked = `Asked at ${clock(known.at)}. Each row receives from each column.`;
     return [
       screenHead(page, conclusion(known.reply, broken), details(known.reply, broken)),
       h("div.row.tools", again, h("span.muted", asked)),
