@@ -10,6 +10,7 @@ pub(crate) use chinwag_daemon::config::parse_invite;
 pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
+pub(crate) use chinwag_daemon::snapshots;
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
 /// Creates an overlay in a data directory that no daemon uses. The name is the one that the daemon will take.

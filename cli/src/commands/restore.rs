@@ -3,6 +3,7 @@ use super::snapshots::list_snapshots;
 use super::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
+use crate::daemon::snapshots::Snapshot;
 use crate::exit::Abort;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
@@ -12,7 +13,6 @@ use chinwag_api::{
     export,
 };
 use chinwag_base::key::printable;
-use chinwag_daemon::snapshots::Snapshot;
 use chinwag_os::fs::private_options;
 use futures::future::try_join_all;
 use jiff::Zoned;

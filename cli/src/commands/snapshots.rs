@@ -1,9 +1,9 @@
 use crate::context::Context;
+use crate::daemon::snapshots::{self, Snapshot};
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
-use chinwag_daemon::snapshots::{self, Snapshot};
 use serde::Serialize;
 
 /// List the snapshots of the daemon's keys, or take one

@@ -6,21 +6,21 @@
 
 pub(crate) mod check;
 mod child;
+mod control;
 mod dir;
-mod page;
 
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
 use crate::render::output::Tone;
-use crate::web::Server;
+use crate::web::{Server, lab_routes};
 use child::{Child, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
+use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
-use page::{Job, LabHandle};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ impl Lab {
         if with_page {
             let server = Server::bind(0).await?;
             self.print_converged(context, &statuses, Some(server.url()))?;
-            tokio::spawn(server.serve(handle.routes()));
+            tokio::spawn(server.serve(lab_routes(handle)));
         } else {
             self.print_converged(context, &statuses, None)?;
             drop(handle);
@@ -226,7 +226,7 @@ impl Lab {
                         let child = &mut self.children[number];
                         if child.poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
                             let requests = self.cut_requests(Some(self.children[number].name()));
-                            tokio::spawn(page::send_cuts(requests));
+                            tokio::spawn(control::send_cuts(requests));
                         }
                     }
                     for child in &mut self.children {

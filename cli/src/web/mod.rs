@@ -6,8 +6,10 @@
 
 mod connections;
 mod guard;
+mod lab;
 mod proxy;
 
+pub(crate) use lab::{LabAction, LabControl, LabProcess, LabState, lab_routes};
 pub(crate) use proxy::{Daemons, proxy};
 
 use axum::http::{HeaderValue, StatusCode, header};

@@ -1,20 +1,14 @@
-//! The lab's page: the page of `chinwag web`, with buttons that write through daemons, pause, kill and start them, and cut
-//! the overlay in two.
+//! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and cuts.
 //!
 //! The lab owns its daemons in one task. The server's requests send it closures, which it runs between two lines of the log.
 
 use super::child::Child;
 use super::{Lab, POLL_INTERVAL};
-use crate::web::{Daemons, Refused, Reply, proxy};
-use axum::Router;
-use axum::body::Bytes;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use chinwag_api::{Client, Failure, Kind, Schema, WriteOp, WriteRequest, json};
+use crate::web::{Daemons, LabAction, LabControl, LabProcess, LabState};
+use chinwag_api::{Client, Failure, Kind, WriteOp, WriteRequest};
 use chinwag_base::NodeId;
 use chinwag_os::process::Signal;
 use futures::future::try_join_all;
-use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
@@ -30,52 +24,11 @@ pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
 #[derive(Clone)]
 pub(super) struct LabHandle(mpsc::Sender<Job>);
 
-/// `GET /lab`, and the reply to each `POST`.
-#[derive(Debug, Serialize)]
-struct LabState {
-    /// The daemon that the page shows unless a request names another one.
-    seen_by: String,
-    /// The members on one side of the cut; empty if there is none.
-    cut: Vec<String>,
-    members: Vec<LabProcess>,
-}
-
-/// The actual state of a process, regardless of the membership's view.
-#[derive(Debug, Serialize)]
-struct LabProcess {
-    name: String,
-    runs: bool,
-    paused: bool,
-}
-
-impl Schema for LabState {
-    const SCHEMA: &'static str = "chinwag.lab_state/1";
-}
-
-/// `POST /lab/cut`.
-#[derive(Debug, Deserialize)]
-struct CutRequest {
-    side: Vec<String>,
-}
-
-type LabResult = Result<Reply<LabState>, Refused>;
-
 impl LabHandle {
-    /// The lab's end receives the jobs.
+    /// A handle, and the receiver of its jobs.
     pub(super) fn new() -> (Self, mpsc::Receiver<Job>) {
         let (jobs, received) = mpsc::channel(JOBS_MAX);
         (LabHandle(jobs), received)
-    }
-
-    /// The routes of the page's server.
-    pub(super) fn routes(self) -> Router {
-        let lab = Router::new()
-            .route("/lab", get(state))
-            .route("/lab/cut", post(cut))
-            .route("/lab/heal", post(heal))
-            .route("/lab/{action}/{name}", post(act))
-            .with_state(self.clone());
-        proxy(self, true).merge(lab)
     }
 
     /// Runs `work` in the lab's task.
@@ -91,13 +44,13 @@ impl LabHandle {
         answer.await.map_err(|_| ended())
     }
 
-    /// Waits until the lab has noticed this of a process, or for [`ANSWER_TIMEOUT`].
-    async fn until(&self, name: &str, holds: fn(&Child) -> bool) -> Result<(), Failure> {
+    /// Waits until a process meets the condition, at most for [`ANSWER_TIMEOUT`].
+    async fn wait_for(&self, name: &str, is_met: fn(&Child) -> bool) -> Result<(), Failure> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
             let name = name.to_owned();
-            let holds = self.with(move |lab| lab.member(&name).map(|child| holds(child))).await??;
-            if holds || Instant::now() > deadline {
+            let is_met = self.with(move |lab| lab.member(&name).map(|child| is_met(child))).await??;
+            if is_met || Instant::now() > deadline {
                 return Ok(());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -122,6 +75,44 @@ impl Daemons for LabHandle {
     }
 }
 
+impl LabControl for LabHandle {
+    async fn state(&self) -> Result<LabState, Failure> {
+        self.with(|lab| lab.state()).await
+    }
+
+    async fn perform(&self, action: LabAction) -> Result<(), Failure> {
+        match action {
+            LabAction::Cut(side) => {
+                self.with(move |lab| lab.cut(side)).await??;
+                self.apply_cut(None).await
+            }
+            LabAction::Heal => {
+                self.with(|lab| lab.cut.clear()).await?;
+                self.apply_cut(None).await
+            }
+            LabAction::Write(name) => {
+                // The daemon may have been started a moment ago.
+                self.wait_for(&name, |child| child.listens() || !child.is_running()).await?;
+                let client = self.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
+                client.write(&greeting(&name)).await.map(drop)
+            }
+            LabAction::Pause(name) => self.with(move |lab| lab.member(&name).map(Child::pause)).await?,
+            LabAction::Resume(name) => {
+                let member = name.clone();
+                self.with(move |lab| lab.member(&member).map(Child::resume)).await??;
+                // The cut may have changed while the daemon was paused.
+                self.apply_cut(Some(name)).await
+            }
+            LabAction::Kill(name) => {
+                let member = name.clone();
+                self.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
+                self.wait_for(&name, |child| !child.is_running()).await
+            }
+            LabAction::Start(name) => self.with(move |lab| lab.start_again(&name)).await?,
+        }
+    }
+}
+
 /// A daemon, and the members that it has to ignore.
 pub(super) type DaemonCut = (Client, Vec<NodeId>);
 
@@ -135,51 +126,6 @@ pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
         }
     });
     try_join_all(asked).await.map(drop)
-}
-
-async fn state(State(handle): State<LabHandle>) -> LabResult {
-    Ok(Reply(handle.with(|lab| lab.state()).await?))
-}
-
-async fn cut(State(handle): State<LabHandle>, body: Bytes) -> LabResult {
-    let request: CutRequest = json::parse(&body)?;
-    handle.with(move |lab| lab.cut(request.side)).await??;
-    handle.apply_cut(None).await?;
-    state(State(handle)).await
-}
-
-async fn heal(State(handle): State<LabHandle>) -> LabResult {
-    handle.with(|lab| lab.cut.clear()).await?;
-    handle.apply_cut(None).await?;
-    state(State(handle)).await
-}
-
-async fn act(State(handle): State<LabHandle>, Path((action, name)): Path<(String, String)>) -> LabResult {
-    let member = name.clone();
-    match action.as_str() {
-        "write" => {
-            // It may have been started a moment ago.
-            handle.until(&name, |child| child.listens() || !child.is_running()).await?;
-            let client = handle.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
-            client.write(&greeting(&name)).await?;
-        }
-        "pause" => handle.with(move |lab| lab.member(&member).map(Child::pause)).await??,
-        "resume" => {
-            handle.with(move |lab| lab.member(&member).map(Child::resume)).await??;
-            // Applies the cuts that changed while it was paused.
-            handle.apply_cut(Some(name)).await?;
-        }
-        "kill" => {
-            handle.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
-            handle.until(&name, |child| !child.is_running()).await?;
-        }
-        "start" => handle.with(move |lab| lab.start_again(&member)).await??,
-        _ => {
-            let what = format!("a lab cannot {}", chinwag_base::key::printable(&action));
-            return Err(Failure::new(Kind::NotFound, what).into());
-        }
-    }
-    state(State(handle)).await
 }
 
 /// A counter, whose concurrent writes add up, and a value, of which concurrent writes both stay.

@@ -1,0 +1,104 @@
+//! The routes of a lab's page: those of `chinwag web`, and `/lab` for the buttons that inject faults.
+
+use super::{Daemons, Refused, Reply, proxy};
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use chinwag_api::{Failure, Kind, Schema, json};
+use chinwag_base::key::printable;
+use serde::{Deserialize, Serialize};
+
+/// The lab that the page controls.
+pub(crate) trait LabControl: Daemons {
+    /// The state of its processes.
+    fn state(&self) -> impl Future<Output = Result<LabState, Failure>> + Send;
+    /// Performs an action, and returns once it has taken effect.
+    fn perform(&self, action: LabAction) -> impl Future<Output = Result<(), Failure>> + Send;
+}
+
+/// The action of a button. Most name a member.
+#[derive(Debug)]
+pub(crate) enum LabAction {
+    /// Cuts these members off from the others.
+    Cut(Vec<String>),
+    Heal,
+    Write(String),
+    Pause(String),
+    Resume(String),
+    Kill(String),
+    Start(String),
+}
+
+/// `GET /lab`, and the reply to each `POST`.
+#[derive(Debug, Serialize)]
+pub(crate) struct LabState {
+    /// The daemon that the page shows unless a request names another one.
+    pub(crate) seen_by: String,
+    /// The members on one side of the cut; empty if there is none.
+    pub(crate) cut: Vec<String>,
+    pub(crate) members: Vec<LabProcess>,
+}
+
+/// The actual state of a process, regardless of the membership's view.
+#[derive(Debug, Serialize)]
+pub(crate) struct LabProcess {
+    pub(crate) name: String,
+    pub(crate) runs: bool,
+    pub(crate) paused: bool,
+}
+
+impl Schema for LabState {
+    const SCHEMA: &'static str = "chinwag.lab_state/1";
+}
+
+/// `POST /lab/cut`.
+#[derive(Debug, Deserialize)]
+struct CutRequest {
+    side: Vec<String>,
+}
+
+type LabResult = Result<Reply<LabState>, Refused>;
+
+/// The proxy, with writes allowed, and the routes below `/lab`.
+pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
+    let own = Router::new()
+        .route("/lab", get(state::<L>))
+        .route("/lab/cut", post(cut::<L>))
+        .route("/lab/heal", post(heal::<L>))
+        .route("/lab/{action}/{name}", post(act::<L>))
+        .with_state(lab.clone());
+    proxy(lab, true).merge(own)
+}
+
+async fn state<L: LabControl>(State(lab): State<L>) -> LabResult {
+    Ok(Reply(lab.state().await?))
+}
+
+async fn cut<L: LabControl>(State(lab): State<L>, body: Bytes) -> LabResult {
+    let request: CutRequest = json::parse(&body)?;
+    perform(lab, LabAction::Cut(request.side)).await
+}
+
+async fn heal<L: LabControl>(State(lab): State<L>) -> LabResult {
+    perform(lab, LabAction::Heal).await
+}
+
+async fn act<L: LabControl>(State(lab): State<L>, Path((action, name)): Path<(String, String)>) -> LabResult {
+    let action = match action.as_str() {
+        "write" => LabAction::Write(name),
+        "pause" => LabAction::Pause(name),
+        "resume" => LabAction::Resume(name),
+        "kill" => LabAction::Kill(name),
+        "start" => LabAction::Start(name),
+        other => {
+            return Err(Failure::new(Kind::NotFound, format!("a lab cannot {}", printable(other))).into());
+        }
+    };
+    perform(lab, action).await
+}
+
+async fn perform<L: LabControl>(lab: L, action: LabAction) -> LabResult {
+    lab.perform(action).await?;
+    state(State(lab)).await
+}
