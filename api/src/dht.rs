@@ -297,10 +297,10 @@ pub struct DhtRecords {
 /// One record that the answering daemon holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRow {
-    /// Its key, if it is a cell.
+    /// The key of a cell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Its hash, if it is a blob.
+    /// The hash of a blob.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash: Option<BlobHash>,
     /// The record's type.

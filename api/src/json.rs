@@ -9,7 +9,7 @@ use serde_json::error::Category;
 /// Reads a request's body.
 ///
 /// # Errors
-/// A [`Kind::BadRequest`] that says what is wrong with it.
+/// A [`Kind::BadRequest`] that names the invalid part.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| invalid_body(explain(&error)))
 }

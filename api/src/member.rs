@@ -34,7 +34,7 @@ pub struct MembersQuery {
 /// A node that is no longer a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerMember {
-    /// Its last name.
+    /// The node's last name.
     pub name: String,
     /// The node's id.
     pub id: NodeId,

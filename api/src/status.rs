@@ -117,7 +117,7 @@ pub enum ReachKind {
 /// The Kademlia gateway, where libp2p programs that are not members get blobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KadGatewayStatus {
-    /// Its libp2p peer id, which differs from the node's.
+    /// The gateway's libp2p peer id, which differs from the node's.
     pub peer: String,
     /// The gateway's multiaddrs, each ending with the peer id.
     pub addresses: Vec<String>,

@@ -46,13 +46,13 @@ pub struct TraceMember {
 pub enum TracePath {
     /// A client of that member wrote it.
     Local,
-    /// Its writer sent it as soon as it was durable there.
+    /// The writer pushed the write as soon as it was durable.
     Pushed,
     /// Another member relayed it along the tree.
     Relayed,
     /// Anti-entropy fetched it.
     Synced,
-    /// It arrived by state transfer.
+    /// A state transfer included the write.
     Transferred,
     /// That member has it, and does not remember how it arrived.
     Forgotten,

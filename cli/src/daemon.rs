@@ -65,7 +65,7 @@ pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result
     let status = command.status().map_err(failed)?;
     match status.code() {
         Some(0) => Ok(()),
-        // It has printed the error.
+        // The child has printed the error.
         Some(code) => {
             Err(Abort::Reported(u8::try_from(code).ok().and_then(Exit::from_code).unwrap_or(Exit::Bug)))
         }

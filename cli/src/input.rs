@@ -46,9 +46,9 @@ pub(crate) struct Lines {
 /// One line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Its number, from 1.
+    /// The line number, from 1.
     pub(crate) number: u64,
-    /// Its bytes, without the newline and without spaces around them.
+    /// The line without its newline and surrounding spaces.
     pub(crate) bytes: Vec<u8>,
     /// Whether the input ended before a newline.
     is_last: bool,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The name that suggestions are written with.
 const PROGRAM: &str = "chinwag";
-/// Where `sudo` looks for programs, whatever the user's `PATH` is.
+/// The search path of `sudo`, regardless of the user's `PATH`.
 const SUDO_PATH: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// Text that can precede a command within a hint.
 const BEFORE_A_COMMAND: [&str; 5] = ["&& ", ": ", "    ", "| ", "sudo "];

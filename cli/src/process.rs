@@ -26,12 +26,12 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
 }
 
 /// The signals that end a command which runs until Ctrl-C. A shell's background job ignores Ctrl-C unless it handles it.
-pub(crate) struct Stop(Signals);
+pub(crate) struct StopSignals(Signals);
 
-impl Stop {
+impl StopSignals {
     pub(crate) fn new() -> Result<Self, Failure> {
         Signals::listen(&[Incoming::Interrupt, Incoming::Terminate, Incoming::Hangup])
-            .map(Stop)
+            .map(StopSignals)
             .map_err(|e| Failure::new(Kind::Permission, "cannot listen for signals").because(e.to_string()))
     }
 

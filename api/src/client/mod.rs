@@ -149,7 +149,7 @@ impl Client {
     /// Reads the field at this path; an empty path reads the key itself.
     ///
     /// # Errors
-    /// Those of [`Client::cell`].
+    /// As for [`Client::cell`].
     pub async fn field(&self, key: &str, field: &[String], query: &CellQuery) -> Result<Cell, Failure> {
         let path = paths::cell(key, field) + &paths::query(query);
         self.get_cells(&path, self.timeout_for(query.timeout_ms)).await

@@ -102,7 +102,7 @@ async fn each_transport_error_has_its_own_kind() {
     }
     // The last fake has ended, and its socket file remains.
     tokio::task::yield_now().await;
-    assert_eq!(kind(client.status().await), Kind::Unreachable, "a socket that nobody listens on");
+    assert_eq!(kind(client.status().await), Kind::Unreachable, "a socket without a listener");
 }
 
 #[tokio::test]

@@ -16,11 +16,11 @@ pub struct Entry {
     pub pid: u32,
     /// The socket of its API.
     pub socket: PathBuf,
-    /// Its data directory.
+    /// The daemon's data directory.
     pub data: PathBuf,
-    /// Its overlay's id, if it belongs to one.
+    /// The id of the daemon's overlay, if it has one.
     pub overlay: Option<OverlayId>,
-    /// Its overlay's name.
+    /// The name of the daemon's overlay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overlay_name: Option<OverlayName>,
     /// The node's id.

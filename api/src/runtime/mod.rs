@@ -179,7 +179,7 @@ impl Runtime {
         let meta = match std::fs::symlink_metadata(&self.path) {
             Ok(meta) => meta,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            Err(error) => return Err(RuntimeError::Io { what: "look at", path: path(), error }),
+            Err(error) => return Err(RuntimeError::Io { what: "inspect", path: path(), error }),
         };
         let (me, access) = (User::current(), Access::of(&meta));
         if !meta.is_dir() {

@@ -19,7 +19,7 @@ pub(crate) struct GrantArgs {
     /// The name or the id of a member
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
-    /// Its new role
+    /// The member's new role
     #[arg(long, value_enum, value_name = "ROLE", group = "change")]
     role: Option<RoleArg>,
     /// Let its membership expire after this time, such as 30d

@@ -1,7 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::lab::{DAEMONS_MAX, Lab, LabDir, check};
-use crate::process::Stop;
+use crate::process::StopSignals;
 use chinwag_api::{Exit, Failure, Kind};
 use std::path::PathBuf;
 
@@ -39,7 +39,7 @@ impl LabArgs {
                 .hint("chinwag lab 3 --check")
                 .into());
         }
-        let mut stop = Stop::new()?;
+        let mut stop = StopSignals::new()?;
         // The daemons of a check are private: they take no names, and do not change which daemon is the default one.
         let dir = LabDir::new(self.dir.as_deref(), self.check, &context.runtime)?;
         let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());

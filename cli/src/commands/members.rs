@@ -37,13 +37,13 @@ pub(crate) struct MembersArgs {
 /// A state, as it is typed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum StateName {
-    /// It answers.
+    /// The member answers pings.
     Alive,
-    /// It does not answer, and may refute the suspicion.
+    /// The member doesn't answer, and can still refute the suspicion.
     Suspect,
-    /// It does not answer, and neither do others reach it.
+    /// The member answers neither direct nor indirect probes.
     Down,
-    /// Its daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. It is still a member.
     Stopped,
 }
 
@@ -160,7 +160,7 @@ impl MembersArgs {
     }
 }
 
-/// Says on standard error why the list may be wrong.
+/// Warns on standard error of problems that make the list unreliable.
 fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
     for problem in &members.problems {
         let sign = context.out.paint_message(Tone::Warning, "!");

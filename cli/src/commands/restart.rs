@@ -56,7 +56,7 @@ async fn started(
             failure.tries = why.tries;
             return Err(failure.hint("chinwag up"));
         }
-        // It may have another name now, and so another socket.
+        // The daemon may have another name now, and so another socket.
         let renamed = select::find_at(&before.data, &context.runtime)?;
         for client in std::iter::once(client).chain(renamed.as_ref()) {
             if let Ok(status) = client.status().await

@@ -118,7 +118,7 @@ fn sync_state(status: &Status) -> String {
         parts.push(format!("{online} of {of} online"));
     }
     if online > 1 {
-        // It shows what the peers reported last.
+        // The count is based on the peers' last reports.
         let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
         let were = if is_cut_off { "were " } else { "" };
         parts.push(format!("{in_sync} of {of} members {were}in sync"));

@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::process::Stop;
+use crate::process::StopSignals;
 use crate::select::{self, Selector};
 use crate::web::{Daemons, Server, proxy};
 use chinwag_api::runtime::Runtime;
@@ -37,15 +37,15 @@ impl Schema for WebReply {
 
 impl WebArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let daemon = Chosen::new(context);
+        let daemon = SelectedDaemon::new(context);
         match daemon.find(None).await {
-            // It may start later; the page says that none answers.
+            // The daemon may start later; until then the page shows it as unreachable.
             Err(failure) if failure.kind == Kind::Unreachable => {
                 context.out.note(&format!("{}; the page waits for it", failure.message))?;
             }
             found => drop(found?),
         }
-        let mut stop = Stop::new()?;
+        let mut stop = StopSignals::new()?;
         let server = Server::bind(self.port).await?;
         let reply = WebReply { url: server.url() };
         if !context.out.json(&reply)? {
@@ -63,21 +63,21 @@ impl WebArgs {
 /// The daemon that the flags choose. Once found it stays the same, so that the page of a daemon that has stopped never
 /// shows another one.
 #[derive(Clone)]
-struct Chosen {
+struct SelectedDaemon {
     selector: Selector,
     runtime: Runtime,
     /// The daemon, and its data directory.
     found: Arc<OnceLock<(Client, Option<PathBuf>)>>,
 }
 
-impl Chosen {
+impl SelectedDaemon {
     fn new(context: &Context) -> Self {
         let found = Arc::new(OnceLock::new());
-        Chosen { selector: context.global.selector(), runtime: context.runtime.clone(), found }
+        SelectedDaemon { selector: context.global.selector(), runtime: context.runtime.clone(), found }
     }
 }
 
-impl Daemons for Chosen {
+impl Daemons for SelectedDaemon {
     async fn find(&self, name: Option<&str>) -> Result<Client, Failure> {
         if name.is_some() {
             return Err(Failure::new(Kind::BadRequest, "only the page of a lab can ask several daemons"));
@@ -126,7 +126,7 @@ mod tests {
             (UnixListener::bind(&entry.socket).unwrap(), entry.socket)
         };
         let (selector, found) = (Selector::default(), Arc::default());
-        let page = Chosen { selector, runtime: runtime.clone(), found };
+        let page = SelectedDaemon { selector, runtime: runtime.clone(), found };
         assert_eq!(page.find(None).await.unwrap_err().kind, Kind::Unreachable);
 
         let (_ada, first) = listen("ada", "1.sock");

@@ -67,7 +67,7 @@ impl Child {
             command.env_remove(variable);
         }
         // Command lines are visible to all users, and the environment is not.
-        if let Some(invite) = invite.filter(|_| !lab_dir.has_papers(name)) {
+        if let Some(invite) = invite.filter(|_| !lab_dir.has_credentials(name)) {
             command.env("CHINWAG_JOIN", invite);
         }
         // In a group of its own, so that Ctrl-C reaches the lab alone, which then ends them in order.
@@ -100,7 +100,7 @@ impl Child {
         self
     }
 
-    /// Its name for `-n`, which has a number where another daemon has taken the name.
+    /// The daemon's name for `-n`. It has a suffix if another daemon has taken the name.
     pub(super) fn name(&self) -> &str {
         self.entry.as_ref().map_or(&self.name, |entry| entry.name.as_str())
     }
@@ -114,7 +114,7 @@ impl Child {
         self.pid
     }
 
-    /// Its id, once it is up.
+    /// The daemon's id, once it is up.
     pub(super) fn id(&self) -> Option<NodeId> {
         self.entry.as_ref().map(|entry| entry.id)
     }
@@ -127,7 +127,7 @@ impl Child {
         }
     }
 
-    /// Its line in the lab's table.
+    /// The daemon's line in the lab's table.
     pub(super) fn line(&self, note: &str) -> String {
         let (address, id) = match &self.entry {
             Some(entry) => (text::address(&entry.addresses), entry.id.short()),

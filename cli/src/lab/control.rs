@@ -120,7 +120,7 @@ pub(super) type DaemonCut = (Client, Vec<NodeId>);
 pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
     let asked = requests.into_iter().map(|(client, ids)| async move {
         match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
-            // It was killed in the meantime, and gets the cut when it starts.
+            // The daemon was killed meanwhile, and gets the cut when it starts.
             Err(failure) if matches!(failure.kind, Kind::Unreachable | Kind::Gone) => Ok(()),
             answer => answer.map(drop),
         }

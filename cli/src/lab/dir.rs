@@ -43,13 +43,13 @@ impl LabDir {
     }
 
     /// Whether a daemon belongs to an overlay from an earlier lab in the same directory.
-    pub(super) fn has_papers(&self, name: &str) -> bool {
+    pub(super) fn has_credentials(&self, name: &str) -> bool {
         self.data(name).join("overlay.toml").exists()
     }
 
     /// Creates the overlay, unless an earlier lab in the same directory has.
     pub(super) fn init_overlay(&self, name: &str) -> Result<(), Failure> {
-        if self.has_papers(name) {
+        if self.has_credentials(name) {
             return Ok(());
         }
         let overlay = "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is no overlay's name"))?;

@@ -79,7 +79,7 @@ enum Cause {
     NoDaemon,
     /// Nothing answers at the member's address.
     NoAnswer,
-    /// It was not dialled yet: missing answers to pings do not tell a dead process from a dead machine.
+    /// The member was not dialled yet. Unanswered pings don't distinguish a dead process from a dead machine.
     Unknown,
 }
 

@@ -7,7 +7,7 @@ use chinwag_api::{Failure, Schema, to_printable_json};
 use chinwag_os::stdio::wait_for_stdout_close;
 use std::io::{self, IsTerminal as _, Write};
 
-/// When to colour.
+/// The value of `--color`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(crate) enum Color {
     /// On a terminal, unless NO_COLOR is set.

@@ -204,7 +204,7 @@ impl<'a> MembersByHealth<'a> {
         match self {
             _ if self.all <= 1 => self.alone(),
             _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => self.missing(),
-            _ if !self.silent.is_empty() => self.unheard(),
+            _ if !self.silent.is_empty() => self.silent_members(),
             _ if !self.behind.is_empty() => self.differing(),
             _ => self.agreeing(),
         }
@@ -247,7 +247,7 @@ impl<'a> MembersByHealth<'a> {
     }
 
     /// Members are silent, and alive by the member list.
-    fn unheard(&self) -> Summary {
+    fn silent_members(&self) -> Summary {
         let silent = &self.silent;
         let mut line = Vec::new();
         // Without another member that answers, their silence proves nothing.

@@ -54,8 +54,8 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
     let drawn = env.chinwag(&["dht", "find", "k", "--trace"]).await;
     assert_eq!(drawn.out.lines().count(), 4);
     assert!(drawn.out.contains("be\\u{1b}[2Jta") && drawn.out.contains('●'), "{}", drawn.out);
-    let nobody = env.chinwag(&["dht", "find", "nothing"]).await;
-    assert_eq!(nobody, output(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
+    let absent = env.chinwag(&["dht", "find", "nothing"]).await;
+    assert_eq!(absent, output(1, "none of 2 asked members holds nothing · after 1.2 ms\n", ""));
     let line = "none of 2 asked members holds nothing-yet · after 1.2 ms\n";
     let unsure = output(7, line, "nothing-yet: not found here; cleo could not be asked\n");
     assert_eq!(env.chinwag(&["dht", "find", "nothing-yet"]).await, unsure);

@@ -108,7 +108,7 @@ async fn new_keys_are_imported_in_one_batch() {
         let result = env.chinwag(&["import", &file(&env, &lines()), "--existing", existing]).await;
         assert_eq!(result, output(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
         assert_eq!(writes(&env), [FRESH], "{existing}");
-        assert_eq!(env.fakes[0].requests().len(), 1, "nobody is asked what is there");
+        assert_eq!(env.fakes[0].requests().len(), 1, "no key is read first");
     }
 }
 
@@ -201,10 +201,11 @@ async fn a_map_is_imported_field_by_field_unless_it_exists() {
 #[tokio::test]
 async fn expired_values_are_not_imported() {
     let env = daemon_with(&[]);
-    let lent = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..cell(key, value("v")) };
+    let expiring = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..cell(key, value("v")) };
     let here = Cell { ephemeral: true, ..cell("here", Content::Flag { on: true }) };
     let year_10000 = 253_402_300_800_000;
-    let lines = [lent("gone", Some(1_000)), here, lent("stays", None), lent("lent", Some(year_10000))];
+    let lines =
+        [expiring("gone", Some(1_000)), here, expiring("stays", None), expiring("lent", Some(year_10000))];
     let result = env.chinwag(&["import", &file(&env, &lines)]).await;
     let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
     assert_eq!(result, output(1, summary, "skipped values that were bound to a running daemon: here\n"));

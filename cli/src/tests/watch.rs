@@ -38,7 +38,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
         *asked += 1;
         match *asked {
             1 => FakeResponse::Stream(first.clone()),
-            // It has not quite started yet.
+            // The daemon is not ready yet.
             2 => FakeResponse::error(&Failure::new(Kind::Leaving, "the daemon is stopping")),
             3 => FakeResponse::Stream(second.clone()),
             4 => FakeResponse::Stream(third.clone()),

@@ -11,7 +11,7 @@ mod timeline;
 
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::process::Stop;
+use crate::process::StopSignals;
 use crate::render::output::Output;
 use crate::render::time::now_unix_ms;
 use anstyle::AnsiColor;
@@ -35,7 +35,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
 const SIZE: (u16, u16) = (120, 40);
 /// Lines of the lists in a single frame.
-const LISTED: u16 = 12;
+const LIST_LINES: u16 = 12;
 
 /// An input of the event loop.
 enum LoopEvent {
@@ -60,7 +60,7 @@ pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
     };
     // All members are shown, whatever the height of the terminal.
     let rows = u16::try_from(model.rows().0.len()).unwrap_or(u16::MAX);
-    let height = height.max(rows.saturating_add(LISTED + 10)).min(u16::MAX / width.max(1));
+    let height = height.max(rows.saturating_add(LIST_LINES + 10)).min(u16::MAX / width.max(1));
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     let palette = Palette::of_terminal(context.out.has_color());
     draw(&model, false, palette, buffer.area, &mut buffer);
@@ -99,7 +99,7 @@ async fn watch(
             }
         }
     });
-    let mut stop = Stop::new()?;
+    let mut stop = StopSignals::new()?;
     let mut tick = interval(REFRESH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut is_fetching, mut is_fetching_detail) = (false, false);

@@ -65,7 +65,7 @@ pub(crate) enum Action {
 #[derive(Debug, Clone)]
 pub(crate) struct Row<'a> {
     pub(crate) name: String,
-    /// Its row of the history.
+    /// The member's row in the history.
     pub(crate) recorded: Option<usize>,
     pub(crate) health: MemberHealth,
     pub(crate) member: &'a Member,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The seconds that are kept: a quarter of an hour.
 pub(super) const SPAN_S: u64 = 900;
 /// Outages of several members that begin and end within so many seconds are one incident.
-const SAME_S: u64 = 3;
+const INCIDENT_TOLERANCE_S: u64 = 3;
 
 /// The health of all recorded members. A second without a sample is blank.
 #[derive(Debug, Clone, Default)]
@@ -137,9 +137,9 @@ impl Timeline {
                 let is_same = |other: &&mut Incident| {
                     let ends = outage.until.zip(other.until);
                     other.kind == outage.kind
-                        && other.from.abs_diff(outage.from) <= SAME_S
+                        && other.from.abs_diff(outage.from) <= INCIDENT_TOLERANCE_S
                         && outage.until.is_some() == other.until.is_some()
-                        && ends.is_none_or(|(a, b)| a.abs_diff(b) <= SAME_S)
+                        && ends.is_none_or(|(a, b)| a.abs_diff(b) <= INCIDENT_TOLERANCE_S)
                 };
                 match found.iter_mut().find(is_same) {
                     Some(other) => {
@@ -159,8 +159,8 @@ impl Timeline {
         found
     }
 
-    /// The outages of a row, without its name. A suspicion and the verdict that follows are one outage. Blank seconds end
-    /// one only if the member is found in another state after them.
+    /// The outages of a row, without its name. A suspicion and the down state that follows are one outage. Blank seconds
+    /// end one only if the member is found in another state after them.
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
             HealthKind::Silent | HealthKind::Suspect | HealthKind::Down => Some(HealthKind::Down),

@@ -178,7 +178,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     assert_eq!(results.map(|result| result.map_err(|failure| failure.kind)), [Err(Kind::NotMember); 9]);
 
     for endpoint in Index::all().endpoints {
-        let (method, path) = (endpoint.method.as_str(), endpoint.path.trim_end_matches("{force}"));
+        let (method, path) = (endpoint.method.as_str(), endpoint.path.as_str());
         if OPEN_TO_FORMER_MEMBERS.contains(&(method, path)) {
             continue;
         }

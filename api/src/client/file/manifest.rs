@@ -128,7 +128,7 @@ impl Manifest {
         self.len == 0
     }
 
-    /// Its children, in the file's order.
+    /// The children, in the file's order.
     pub fn into_children(self) -> Vec<Child> {
         self.children
     }

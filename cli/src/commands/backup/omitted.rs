@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reason {
-    /// It was bound to a process.
+    /// The value was ephemeral.
     Ephemeral,
-    /// It is one of several concurrent values or types, and one daemon can write only one.
+    /// The value is one of several concurrent values or types, and one daemon can write only one.
     Concurrent,
     /// Several daemons together exceeded a limit of a counter, a set or a map.
     TooLarge,

@@ -12,14 +12,14 @@ use ratatui::layout::Rect;
 use ratatui::text::Span;
 
 /// Frames with fewer lines omit the title bar and the key hints.
-const LOW: usize = 8;
+const COMPACT_HEIGHT: usize = 8;
 
 /// Draws the screen. The return value is the seconds that one column of the strip covers.
 pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect, buffer: &mut Buffer) -> u64 {
     let mut canvas = Canvas::new(buffer, area, palette);
-    let is_low = canvas.height() < LOW;
-    let first = if is_low { 0 } else { bar(&mut canvas, model) };
-    let last = if is_low || !with_keys { canvas.height() } else { keys(&mut canvas, model) };
+    let is_compact = canvas.height() < COMPACT_HEIGHT;
+    let first = if is_compact { 0 } else { bar(&mut canvas, model) };
+    let last = if is_compact || !with_keys { canvas.height() } else { keys(&mut canvas, model) };
     match &model.screen {
         Screen::Overview => return overview::draw(&mut canvas, model, first, last),
         Screen::Evidence(_) => details::evidence(&mut canvas, model, first, last),

@@ -32,7 +32,7 @@ const page = {
   /** The reason why the last request failed. */
   failure: null,
   reason: "",
-  /** When the last answer arrived. */
+  /** The time of the last reply. */
   answered: Date.now(),
   /** The moment that is shown, in Unix seconds, or null for the present. */
   at: null,
@@ -46,7 +46,7 @@ const page = {
   argument: null,
   /** The text in the filter of the keys. */
   filter: "",
-  /** When the replicated state was last seen to change. */
+  /** The time at which the state's digest last changed. */
   changed: 0,
 
   /** The latest reply by this name, unless it is an error or belongs to another path. */

@@ -35,7 +35,7 @@ class Series {
     };
     this.step = step;
     this.size = size;
-    /** When the last step begins. */
+    /** The start of the last step. */
     this.end = from_unix_s + (length - 1) * step;
     this.rows = rows.map(fit);
     this.writes = fit(writes);
@@ -43,16 +43,16 @@ class Series {
     /** The row of the observer. */
     this.own = this.rows[own];
     const first = this.own?.findIndex((byte) => byte > 0) ?? -1;
-    /** When the record begins: before, the observer was not running. */
+    /** The start of the record; the observer was not running before. */
     this.since = first < 0 ? Infinity : this.from + first * step;
   }
 
-  /** When the first step begins. */
+  /** The start of the first step. */
   get from() {
     return this.end - (this.size - 1) * this.step;
   }
 
-  /** When the last step before a time begins. */
+  /** The start of the last step before a time. */
   last(until) {
     return Math.floor((until - 1) / this.step) * this.step;
   }

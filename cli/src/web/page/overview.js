@@ -53,7 +53,7 @@ const CHANGES = {
 /** The number of members that have a write, or those that lack it. */
 function replication({ at_unix_ms, on, of, after_ms, lacked_by }, now) {
   if (after_ms != null) return `on ${on} of ${of} after ${duration(after_ms)}`;
-  // It is on its way for a moment.
+  // A write counts as missing only after a second.
   const isLate = now - at_unix_ms > 1000 && lacked_by.length;
   return isLate ? `missing on ${names(lacked_by)}` : `on ${on} of ${of}`;
 }

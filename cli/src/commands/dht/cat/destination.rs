@@ -79,7 +79,7 @@ impl Destination {
 impl Drop for Destination {
     fn drop(&mut self) {
         if let Finish::Rename(part) = &self.on_finish {
-            // It has been renamed, or is incomplete.
+            // The temporary file is incomplete, unless it has been renamed already.
             let _ = fs::remove_file(part);
         }
     }
