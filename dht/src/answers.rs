@@ -2,7 +2,7 @@
 
 use crate::Dht;
 use crate::io::Verdict;
-use crate::message::{Found, Question, Refusal, Stored, Text};
+use crate::message::{GetResult, PutResult, Refusal, RpcId, Text};
 use crate::operation::{Answer, Holds, Inquiry, Work};
 use crate::outcome::merge;
 use crate::record::{Content, RecordError};
@@ -13,29 +13,29 @@ use std::time::Duration;
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
 impl Dht {
-    pub(crate) fn on_stored(&mut self, from: NodeId, question: Question, mut verdict: Stored) {
-        if let Stored::Merged(record) = verdict {
-            verdict = self.permitted(record, &from).map_or(Stored::Alone, Stored::Merged);
+    pub(crate) fn on_stored(&mut self, from: NodeId, rpc: RpcId, mut verdict: PutResult) {
+        if let PutResult::Merged(record) = verdict {
+            verdict = self.permitted(record, &from).map_or(PutResult::Durable, PutResult::Merged);
         }
-        if !self.hand_off_stored(from, question, &verdict) {
-            self.on_answer(from, question, Answer::Stored(verdict));
+        if !self.hand_off_stored(from, rpc, &verdict) {
+            self.on_answer(from, rpc, Answer::Stored(verdict));
         }
     }
 
-    pub(crate) fn on_got(&mut self, from: NodeId, question: Question, mut found: Found) {
-        if let Found::Record(record) = found {
-            found = self.permitted(record, &from).map_or(Found::Absent, Found::Record);
+    pub(crate) fn on_got(&mut self, from: NodeId, rpc: RpcId, mut found: GetResult) {
+        if let GetResult::Record(record) = found {
+            found = self.permitted(record, &from).map_or(GetResult::Absent, GetResult::Record);
         }
-        self.on_answer(from, question, Answer::Got(found));
+        self.on_answer(from, rpc, Answer::Got(found));
     }
 
-    fn on_answer(&mut self, from: NodeId, question: Question, answer: Answer) {
-        let Some((number, asked)) = self.operations.questions.get(&question).copied() else { return };
+    fn on_answer(&mut self, from: NodeId, rpc: RpcId, answer: Answer) {
+        let Some((number, asked)) = self.operations.questions.get(&rpc).copied() else { return };
         let Some(operation) = self.operations.open.get(&number) else { return };
         if operation.asked[asked].shown.node != from {
             return;
         }
-        self.operations.questions.remove(&question);
+        self.operations.questions.remove(&rpc);
         let took = self.now.since(operation.asked[asked].at);
         if let Some(peer) = self.peers.get_mut(&from) {
             match &answer {
@@ -52,13 +52,15 @@ impl Dht {
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let in_this_round = asked >= operation.round;
         let one = &mut operation.asked[asked];
-        one.question = None;
+        one.rpc = None;
         one.shown.took = Some(self.now.since(one.at));
         let id = operation.id;
         one.shown.verdict = match answer {
-            Answer::Stored(Stored::Refused(why)) | Answer::Got(Found::Refused(why)) => Verdict::Refused(why),
+            Answer::Stored(PutResult::Refused(why)) | Answer::Got(GetResult::Refused(why)) => {
+                Verdict::Refused(why)
+            }
             Answer::Stored(stored) => {
-                if let (Stored::Merged(record), Work::Put(put)) = (stored, &mut operation.work)
+                if let (PutResult::Merged(record), Work::Put(put)) = (stored, &mut operation.work)
                     && record.key.id() == id
                     && let Ok(record) = record.validate(wall)
                     && let Content::Cell(cell) = &record.content
@@ -68,15 +70,15 @@ impl Dht {
                 }
                 Verdict::Stored
             }
-            Answer::Got(Found::Digest(_)) => {
+            Answer::Got(GetResult::Digest(_)) => {
                 one.holds = Some(Holds::Blob);
                 Verdict::Holds
             }
-            Answer::Got(Found::Absent) => {
+            Answer::Got(GetResult::Absent) => {
                 one.holds = Some(Holds::Nothing);
                 Verdict::Absent
             }
-            Answer::Got(Found::Record(record)) => match (record.validate(wall), &mut operation.work) {
+            Answer::Got(GetResult::Record(record)) => match (record.validate(wall), &mut operation.work) {
                 (Ok(record), Work::Get { found, .. }) if record.key.id() == id => {
                     let record = record.into_record();
                     one.holds = Some(match &record.content {
@@ -102,14 +104,14 @@ impl Dht {
             },
         };
         // Counted towards the limit, so that concurrent reads of large cells stay bounded.
-        let held = match &operation.work {
+        let entry = match &operation.work {
             Work::Get { found: Some(record), .. } => record.content.len() * operation.asked.len(),
             Work::Put(put) => put.record.content.len() + put.beside.weight(),
             Work::Get { .. } | Work::Find { .. } => 0,
         };
-        if operation.close_at.is_none() && held > operation.bytes {
-            self.operations.bytes += held - operation.bytes;
-            operation.bytes = held;
+        if operation.close_at.is_none() && entry > operation.bytes {
+            self.operations.bytes += entry - operation.bytes;
+            operation.bytes = entry;
         }
         if in_this_round {
             self.go_on(number);
@@ -117,7 +119,7 @@ impl Dht {
     }
 
     pub(crate) fn operations_peer_down(&mut self, peer: NodeId) {
-        let of_peer = |one: &Inquiry| one.shown.node == peer && one.question.is_some();
+        let of_peer = |one: &Inquiry| one.shown.node == peer && one.rpc.is_some();
         let lost = self.operations.open.iter().flat_map(|(number, operation)| {
             let asked = operation.asked.iter().enumerate().filter(|(_, one)| of_peer(one));
             asked.map(|(asked, _)| (*number, asked))
@@ -132,16 +134,11 @@ impl Dht {
         let is_to = |(number, asked): &(u64, usize)| {
             self.operations.open.get(number).is_some_and(|operation| operation.asked[*asked].shown.node == to)
         };
-        let last = self
-            .operations
-            .questions
-            .iter()
-            .rev()
-            .find(|(_, at)| is_to(at))
-            .map(|(question, at)| (*question, *at));
-        let handing_off = self.hand_off_question(to);
+        let last =
+            self.operations.questions.iter().rev().find(|(_, at)| is_to(at)).map(|(rpc, at)| (*rpc, *at));
+        let pending_hand_offs = self.hand_off_question(to);
         match last {
-            Some((question, (number, asked))) if handing_off.is_none_or(|other| other < question) => {
+            Some((rpc, (number, asked))) if pending_hand_offs.is_none_or(|other| other < rpc) => {
                 self.unreachable(number, asked);
                 self.operations.timers.insert((self.now + REFUSED_PAUSE, number));
             }
@@ -153,8 +150,8 @@ impl Dht {
     fn unreachable(&mut self, number: u64, asked: usize) {
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let one = &mut operation.asked[asked];
-        let Some(question) = one.question.take() else { return };
-        self.operations.questions.remove(&question);
+        let Some(rpc) = one.rpc.take() else { return };
+        self.operations.questions.remove(&rpc);
         let was_on_time = one.shown.verdict == Verdict::Waiting;
         one.shown.verdict = Verdict::Unreachable;
         if asked >= operation.round && operation.close_at.is_none() && was_on_time {
@@ -180,7 +177,7 @@ impl Dht {
         }
         let round = operation.round;
         let late = operation.asked[round..].iter_mut().filter(|asked| {
-            asked.shown.verdict == Verdict::Waiting && asked.question.is_some() && asked.late_at <= now
+            asked.shown.verdict == Verdict::Waiting && asked.rpc.is_some() && asked.late_at <= now
         });
         let mut stand_ins = 0;
         for asked in late {

@@ -4,9 +4,9 @@ use crate::Dht;
 use crate::cell::{Cell, Edit};
 use crate::commit::Waiter;
 use crate::distance::Id;
-use crate::io::{Ask, AskError, Asked, Verdict};
+use crate::io::{Attempt, DhtError, RecordOp, Verdict};
 use crate::load::Load;
-use crate::message::{Found, Message, Refusal, Stored, Text};
+use crate::message::{GetResult, Message, PutResult, Refusal, Text};
 use crate::operation::{Answer, Inquiry, LINGER, Operation, Origin, Put, Work};
 use crate::record::{Record, RecordKey};
 use chinwag_base::limits::{
@@ -32,16 +32,16 @@ impl Operation {
 
 impl Dht {
     /// Starts an operation.
-    pub(crate) fn begin(&mut self, origin: Origin, ask: Ask, until: Moment) -> Result<(), AskError> {
-        let is_write = matches!(ask, Ask::Put { .. } | Ask::PutBlob { .. });
+    pub(crate) fn begin(&mut self, origin: Origin, op: RecordOp, until: Moment) -> Result<(), DhtError> {
+        let is_write = matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. });
         if is_write && self.is_reader(&self.me) {
-            return Err(AskError::Reader);
+            return Err(DhtError::Reader);
         }
-        let (work, key, quorum) = match ask {
-            Ask::Put { key, edit, expires, quorum } => {
+        let (work, key, quorum) = match op {
+            RecordOp::Put { key, edit, expires, quorum } => {
                 (self.plan_put(&key, edit, expires)?, RecordKey::Cell(key), quorum)
             }
-            Ask::PutBlob { bytes, expires, quorum } => {
+            RecordOp::PutBlob { bytes, expires, quorum } => {
                 let record = Record::blob(bytes, self.me, self.wall())
                     .until(expires, self.wall())
                     .validate(self.wall())?;
@@ -49,17 +49,17 @@ impl Dht {
                 let key = record.key.clone();
                 (Work::Put(Put { record, again: None, beside: Cell::new() }), key, quorum)
             }
-            Ask::Get { key, quorum } => {
+            RecordOp::Get { key, quorum } => {
                 (Work::Get { key: key.clone(), then: None, found: None }, key, quorum)
             }
-            Ask::Find { key } => (Work::Find { key: key.clone() }, key, None),
+            RecordOp::Find { key } => (Work::Find { key: key.clone() }, key, None),
         };
         let until = if let Work::Find { .. } = work { until.min(self.now + FIND_WITHIN) } else { until };
         let id = key.id();
         let ranking = self.placement.nearest(&id, OWNERS_MAX);
         let owners = self.config.owners.clamp(1, ranking.len().max(1));
         if let Some(asked) = quorum.filter(|quorum| *quorum > owners || *quorum == 0) {
-            return Err(AskError::Quorum { asked, owners });
+            return Err(DhtError::Quorum { asked, owners });
         }
         let bytes = RECORD_OVERHEAD_BYTES
             + match &work {
@@ -75,7 +75,7 @@ impl Dht {
         let operations = &mut self.operations;
         let open = operations.open.len();
         if open >= DHT_OPERATIONS_MAX || operations.bytes + bytes > DHT_OPERATION_BYTES_MAX {
-            return Err(AskError::Busy { open });
+            return Err(DhtError::Busy { open });
         }
         operations.next += 1;
         operations.bytes += bytes;
@@ -108,11 +108,11 @@ impl Dht {
 
     /// The latest state of a cell known to this node.
     fn known(&self, id: &Id) -> Cell {
-        let held = self.store.newest(id, self.wall()).and_then(|held| held.cell());
-        held.or(self.seen.cell(id)).cloned().unwrap_or_default()
+        let entry = self.store.newest(id, self.wall()).and_then(|entry| entry.cell());
+        entry.or(self.seen.cell(id)).cloned().unwrap_or_default()
     }
 
-    fn plan_put(&mut self, key: &Key, edit: Edit, expires: Option<WallTime>) -> Result<Work, AskError> {
+    fn plan_put(&mut self, key: &Key, edit: Edit, expires: Option<WallTime>) -> Result<Work, DhtError> {
         let id = RecordKey::Cell(key.clone()).id();
         let known = self.known(&id);
         // An element that is already present is confirmed instead of added twice.
@@ -133,7 +133,7 @@ impl Dht {
         known: &Cell,
         edit: &Edit,
         expires: Option<WallTime>,
-    ) -> Result<Record, AskError> {
+    ) -> Result<Record, DhtError> {
         let id = RecordKey::Cell(key.clone()).id();
         let wall = self.wall();
         if let Some(latest) = known.latest() {
@@ -208,28 +208,22 @@ impl Dht {
 
     /// Asks one member. Returns false if it is unreachable.
     fn ask_one(&mut self, number: u64, node: NodeId) -> bool {
-        let question = self.question();
+        let rpc = self.rpc();
         let (now, me) = (self.now, self.me);
         let Some(operation) = self.operations.open.get_mut(&number) else { return false };
         let rank = operation.rank(&node, &self.placement);
         let timeout = self.peers.get(&node).map(|peer| peer.timeout(operation.is_put()));
         let reachable = node == me || timeout.is_some();
         let verdict = if reachable { Verdict::Waiting } else { Verdict::Unreachable };
-        let shown = Asked { node, rank, after: now.since(operation.began), took: None, verdict };
+        let shown = Attempt { node, rank, after: now.since(operation.began), took: None, verdict };
         let late_at = now + timeout.unwrap_or(LINGER);
         let asks = reachable && node != me;
-        operation.asked.push(Inquiry {
-            shown,
-            at: now,
-            late_at,
-            question: asks.then_some(question),
-            holds: None,
-        });
+        operation.asked.push(Inquiry { shown, at: now, late_at, rpc: asks.then_some(rpc), holds: None });
         let asked = operation.asked.len() - 1;
         let id = operation.id;
-        let message = operation.work.question(question);
+        let message = operation.work.rpc(rpc);
         if asks {
-            self.operations.questions.insert(question, (number, asked));
+            self.operations.questions.insert(rpc, (number, asked));
             self.operations.timers.insert((late_at, number));
             self.send(node, message);
         } else if node != me {
@@ -266,7 +260,7 @@ impl Dht {
 
     fn ask_one_again(&mut self, number: u64, asked: usize) {
         let now = self.now;
-        let question = self.question();
+        let rpc = self.rpc();
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let node = operation.asked[asked].shown.node;
         let Some(known) = self.peers.get(&node) else { return };
@@ -274,10 +268,10 @@ impl Dht {
         let one = &mut operation.asked[asked];
         one.shown.verdict = Verdict::Waiting;
         one.shown.after = now.since(operation.began);
-        (one.at, one.late_at, one.question) = (now, now + timeout, Some(question));
+        (one.at, one.late_at, one.rpc) = (now, now + timeout, Some(rpc));
         self.operations.timers.insert((one.late_at, number));
-        self.operations.questions.insert(question, (number, asked));
-        let message = operation.work.question(question);
+        self.operations.questions.insert(rpc, (number, asked));
+        let message = operation.work.rpc(rpc);
         self.send(node, message);
     }
 
@@ -289,14 +283,14 @@ impl Dht {
                     Ok(record) => self.stage(record, Waiter::Own { operation: number, asked, change }),
                     Err(why) => {
                         let why = Refusal::Record(Text::new(why.to_string()));
-                        self.answered(number, asked, Answer::Stored(Stored::Refused(why)));
+                        self.answered(number, asked, Answer::Stored(PutResult::Refused(why)));
                     }
                 }
             }
             Message::Get { want, .. } => match self.look_up(&id, want) {
                 Ok(found) => self.answered(number, asked, Answer::Got(found)),
                 Err(()) if self.loads.len() >= LOADS_MAX => {
-                    self.answered(number, asked, Answer::Got(Found::Refused(Refusal::Busy)));
+                    self.answered(number, asked, Answer::Got(GetResult::Refused(Refusal::Busy)));
                 }
                 Err(()) => self.load(id, Load::Own { operation: number, asked }),
             },

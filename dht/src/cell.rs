@@ -19,14 +19,15 @@
 //! A register has several items only after concurrent puts; [`Cell::read`] returns the latest by the writers' hybrid
 //! clocks and lists the others. In a set, an element survives if it was added concurrently with its removal.
 
+mod causal_context;
 mod edit;
 mod item;
 mod removals;
 mod signatures;
 
+pub use causal_context::CausalContext;
 pub use edit::{CellError, Edit};
 
-use crate::context::Context;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{
     CELL_ITEMS_MAX, CELL_REMOVALS_MAX, ELEMENT_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX,
@@ -100,7 +101,7 @@ impl Cell {
     }
 
     /// All removed dots and those of this element; `None` if the element is missing.
-    fn removed_with(&self, element: &What) -> Option<Context> {
+    fn removed_with(&self, element: &What) -> Option<CausalContext> {
         let mut dots =
             self.items.iter().filter(|(_, item)| item.what == *element).map(|(dot, _)| *dot).peekable();
         dots.peek()?;
@@ -225,7 +226,7 @@ impl Cell {
     }
 
     /// The dots that it has seen: live and removed ones.
-    pub fn context(&self) -> Context {
+    pub fn context(&self) -> CausalContext {
         let mut seen = self.removals.dots();
         self.items.keys().for_each(|dot| seen.insert(*dot));
         seen

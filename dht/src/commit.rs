@@ -7,7 +7,7 @@ use crate::cell::Cell;
 use crate::distance::Id;
 use crate::event::Event;
 use crate::io::{BatchId, Output};
-use crate::message::{Message, Question, Refusal, Stored, Text};
+use crate::message::{Message, PutResult, Refusal, RpcId, Text};
 use crate::operation::Answer;
 use crate::record::{Record, ValidRecord};
 use crate::store::Change;
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug, Clone)]
 pub(crate) enum Waiter {
     /// The peer that put it.
-    Peer { to: NodeId, question: Question, change: Option<Cell>, passed_on: bool },
+    Peer { to: NodeId, rpc: RpcId, change: Option<Cell>, forwarded: bool },
     /// An operation of this node, which is an owner itself.
     Own { operation: u64, asked: usize, change: Option<Cell> },
     /// The repair of a damaged blob.
@@ -36,7 +36,7 @@ impl Waiter {
     /// Whether the record was already acknowledged by another owner.
     fn passes_on(&self) -> bool {
         match self {
-            Waiter::Peer { passed_on, .. } => *passed_on,
+            Waiter::Peer { forwarded, .. } => *forwarded,
             Waiter::Own { .. } | Waiter::Door => false,
             Waiter::Repair | Waiter::ReadRepair => true,
         }
@@ -103,8 +103,8 @@ impl Dht {
         let id = key.id();
         // The waiter keeps a copy of the change besides the store's.
         let bytes = 2 * record.content.len();
-        let passed_on = waiter.passes_on();
-        match self.store.stage(record, passed_on, self.wall()) {
+        let forwarded = waiter.passes_on();
+        match self.store.stage(record, forwarded, self.wall()) {
             Err(why) => {
                 if let Waiter::Door = waiter {
                     self.event(Event::Refused { from: None, key, why: why.to_string() });
@@ -160,8 +160,8 @@ impl Dht {
             let Some(id) = self.commits.order.pop_front() else { break };
             self.commits.queued.remove(&id);
             let Some(change) = self.store.staged(&id) else { continue };
-            if let Change::Keep { held, .. } = change {
-                bytes += held.memory_bytes() + held.blob_bytes();
+            if let Change::Write { entry, .. } = change {
+                bytes += entry.memory_bytes() + entry.blob_bytes();
             }
             changes.insert(id, change.clone());
         }
@@ -204,17 +204,17 @@ impl Dht {
     /// Sends the result to the waiter. On success, `id` is the durable row.
     fn tell(&mut self, waiter: Waiter, id: Option<Id>, result: Result<(), Refusal>) {
         match waiter {
-            Waiter::Peer { to, question, change, .. } => {
+            Waiter::Peer { to, rpc, change, .. } => {
                 let verdict = self.verdict(id, change.as_ref(), result);
-                self.send(to, Message::Stored { question, verdict });
+                self.send(to, Message::PutReply { rpc, result: verdict });
             }
             Waiter::Own { operation, asked, change } => {
                 let verdict = self.verdict(id, change.as_ref(), result);
                 self.answered(operation, asked, Answer::Stored(verdict));
             }
             Waiter::Repair => {
-                if let (Ok(()), Some(held)) = (result, id.and_then(|id| self.store.get(&id, self.wall()))) {
-                    let key = held.key.clone();
+                if let (Ok(()), Some(entry)) = (result, id.and_then(|id| self.store.get(&id, self.wall()))) {
+                    let key = entry.key.clone();
                     self.event(Event::Repaired { key });
                 }
             }
@@ -223,36 +223,36 @@ impl Dht {
     }
 
     /// Whether the cell contains more than its change had seen.
-    fn verdict(&self, id: Option<Id>, change: Option<&Cell>, result: Result<(), Refusal>) -> Stored {
+    fn verdict(&self, id: Option<Id>, change: Option<&Cell>, result: Result<(), Refusal>) -> PutResult {
         if let Err(why) = result {
-            return Stored::Refused(why);
+            return PutResult::Refused(why);
         }
-        let held = id.and_then(|id| self.store.get(&id, self.wall()));
-        match (held, change) {
+        let entry = id.and_then(|id| self.store.get(&id, self.wall()));
+        match (entry, change) {
             // An added set element replaces nothing, so the rest of the set needn't be sent.
-            (_, Some(change)) if change.adds_elements() => Stored::Alone,
-            (Some(held), Some(change)) if held.cell().is_some_and(|cell| cell.has_unseen_by(change)) => {
-                held.to_record(None).map_or(Stored::Alone, Stored::Merged)
+            (_, Some(change)) if change.adds_elements() => PutResult::Durable,
+            (Some(entry), Some(change)) if entry.cell().is_some_and(|cell| cell.has_unseen_by(change)) => {
+                entry.to_record(None).map_or(PutResult::Durable, PutResult::Merged)
             }
-            _ => Stored::Alone,
+            _ => PutResult::Durable,
         }
     }
 
-    pub(crate) fn on_put(&mut self, from: NodeId, question: Question, record: Record, passed_on: bool) {
+    pub(crate) fn on_put(&mut self, from: NodeId, rpc: RpcId, record: Record, forwarded: bool) {
         let key = record.key.clone();
         // A reader owns no records, so it hands over no blobs either.
         let is_refused = record.content.cell().is_none() && self.is_reader(&from);
         let permitted = if is_refused { None } else { self.permitted(record, &from) };
         let refused = match permitted.map(|record| record.validate(self.wall())) {
             None => Refusal::Reader,
-            Some(Ok(record)) if record.publisher != from && !passed_on => Refusal::Publisher,
+            Some(Ok(record)) if record.publisher != from && !forwarded => Refusal::Publisher,
             Some(Ok(record)) => {
                 let change = record.content.cell().cloned();
-                return self.stage(record, Waiter::Peer { to: from, question, change, passed_on });
+                return self.stage(record, Waiter::Peer { to: from, rpc, change, forwarded });
             }
             Some(Err(why)) => Refusal::Record(Text::new(why.to_string())),
         };
         self.event(Event::Refused { from: Some(from), key, why: refused.to_string() });
-        self.send(from, Message::Stored { question, verdict: Stored::Refused(refused) });
+        self.send(from, Message::PutReply { rpc, result: PutResult::Refused(refused) });
     }
 }

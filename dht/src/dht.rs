@@ -5,10 +5,10 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::expiry::Expiry;
 use crate::handoff::HandOff;
-use crate::held::Held;
-use crate::io::{Ask, AskError, Config, Input, LoadId, Member, Output, Reply, RequestId};
+use crate::index_entry::IndexEntry;
+use crate::io::{Config, DhtError, RecordOp, Input, LoadId, Member, Output, Reply, RequestId};
 use crate::load::Load;
-use crate::message::{Message, Question};
+use crate::message::{Message, RpcId};
 use crate::operation::{Operations, Origin};
 use crate::placement::Placement;
 use crate::record::{Record, RecordKey};
@@ -80,15 +80,15 @@ impl Dht {
         config: Config,
         me: ReplicaId,
         signer: Signer,
-        records: Vec<Held>,
+        records: Vec<IndexEntry>,
         seed: u64,
         now: Moment,
     ) -> Self {
-        let uptime = records.iter().map(|held| held.retention.since).max().unwrap_or_default();
+        let uptime = records.iter().map(|entry| entry.retention.since).max().unwrap_or_default();
         let (mut store, mut commits) = (Store::new(config.limits), Commits::default());
-        for mut held in records {
-            let is_new = held.sign(&signer);
-            let id = store.recover(held, is_new);
+        for mut entry in records {
+            let is_new = entry.sign(&signer);
+            let id = store.recover(entry, is_new);
             if is_new {
                 commits.queue(id);
             }
@@ -148,12 +148,12 @@ impl Core for Dht {
             Input::PeerDown { peer } => self.on_peer_down(peer),
             Input::SendRefused { to } => self.on_send_refused(to),
             Input::Members { members } => self.on_members(members),
-            Input::MembersChanged { members, gone } => self.on_members_changed(members, &gone),
+            Input::MembersChanged { members, removed } => self.on_members_changed(members, &removed),
             Input::MembersKnown(are_known) => self.expiry.set_members_known(are_known),
             Input::Leaving(is_leaving) => self.on_leaving(is_leaving),
             Input::RoundTrips(round_trips) => self.on_round_trips(&round_trips),
             Input::Wall(wall) => self.wall = (wall, now),
-            Input::Ask { request, ask, until } => self.on_ask(request, ask, until),
+            Input::Request { request, op, until } => self.on_ask(request, op, until),
             Input::Cancel { request } => self.operations.cancel(request),
             Input::Accept(record) => self.on_accept(record),
             Input::Persisted { batch } => self.on_persisted(batch),
@@ -197,7 +197,7 @@ impl Dht {
     }
 
     /// Number of unfinished comparisons and hand-offs, and of records that wait for their owners.
-    pub fn handing_off(&self) -> usize {
+    pub fn pending_hand_offs(&self) -> usize {
         self.hand_off.unfinished()
     }
 
@@ -241,9 +241,9 @@ impl Dht {
         self.output(Output::Send { to, message });
     }
 
-    pub(crate) fn question(&mut self) -> Question {
+    pub(crate) fn rpc(&mut self) -> RpcId {
         self.next_question += 1;
-        Question(self.next_question)
+        RpcId(self.next_question)
     }
 
     /// Requests a blob's bytes from the disk.
@@ -254,7 +254,7 @@ impl Dht {
         self.output(Output::Load { load: number, id });
     }
 
-    pub(crate) fn reply(&mut self, request: RequestId, result: Result<crate::io::Outcome, AskError>) {
+    pub(crate) fn reply(&mut self, request: RequestId, result: Result<crate::io::Outcome, DhtError>) {
         self.output(Output::Reply {
             request,
             reply: Reply { result, trace: Vec::new(), unasked: Vec::new() },
@@ -273,26 +273,26 @@ impl Dht {
 
     fn on_message(&mut self, from: NodeId, message: Message) {
         match message {
-            Message::Put { question, record, passed_on } => self.on_put(from, question, record, passed_on),
-            Message::Get { question, key, want } => self.on_get(from, question, &key, want),
-            Message::Stored { question, verdict } => self.on_stored(from, question, verdict),
-            Message::Got { question, found } => self.on_got(from, question, found),
+            Message::Put { rpc, record, forwarded } => self.on_put(from, rpc, record, forwarded),
+            Message::Get { rpc, key, want } => self.on_get(from, rpc, &key, want),
+            Message::PutReply { rpc, result: verdict } => self.on_stored(from, rpc, verdict),
+            Message::GetReply { rpc, result: found } => self.on_got(from, rpc, found),
             Message::Compare { records, digest, urgent, answer, leaving, strays } => {
                 self.on_peer_leaving(from, leaving);
                 self.on_compare(from, (records, digest), strays, urgent, answer);
             }
-            Message::Offer { question, records, leaving } => {
+            Message::Offer { rpc, records, leaving } => {
                 self.on_peer_leaving(from, leaving);
-                self.on_offer(from, question, records.0);
+                self.on_offer(from, rpc, records.0);
             }
-            Message::Lack { question, positions } => self.on_lack(from, question, &positions),
+            Message::Missing { rpc, positions } => self.on_lack(from, rpc, &positions),
         }
     }
 
     /// Requests a connection to a member. In a full mesh it is being dialled already.
     pub(crate) fn reach(&mut self, peer: NodeId) {
         if !self.peers.contains_key(&peer) && self.is_here(&peer) {
-            self.output(Output::Reach { peer });
+            self.output(Output::Connect { peer });
         }
     }
 
@@ -318,11 +318,11 @@ impl Dht {
 
     fn on_members(&mut self, members: Vec<Member>) {
         let named: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
-        let gone: Vec<NodeId> = self.members.keys().copied().filter(|id| !named.contains(id)).collect();
-        self.on_members_changed(members, &gone);
+        let removed: Vec<NodeId> = self.members.keys().copied().filter(|id| !named.contains(id)).collect();
+        self.on_members_changed(members, &removed);
     }
 
-    fn on_members_changed(&mut self, members: Vec<Member>, gone: &[NodeId]) {
+    fn on_members_changed(&mut self, members: Vec<Member>, removed: &[NodeId]) {
         let mut changed = false;
         for member in members {
             let node = member.node;
@@ -333,7 +333,7 @@ impl Dht {
             self.members.insert(node, member);
             changed |= self.place(node, was_here);
         }
-        for node in gone {
+        for node in removed {
             let was_here = self.is_here(node);
             self.members.remove(node);
             changed |= self.place(*node, was_here);
@@ -382,8 +382,8 @@ impl Dht {
         is_available && !self.is_reader(node)
     }
 
-    fn on_ask(&mut self, request: RequestId, ask: Ask, until: Moment) {
-        if let Err(error) = self.begin(Origin::Client(request), ask, until) {
+    fn on_ask(&mut self, request: RequestId, op: RecordOp, until: Moment) {
+        if let Err(error) = self.begin(Origin::Client(request), op, until) {
             self.reply(request, Err(error));
         }
     }
@@ -403,9 +403,9 @@ impl Dht {
     /// Reads the next blob, to detect disk damage before the blob is needed.
     fn scrub(&mut self) {
         let (mut last, mut found) = (None, None);
-        for (id, held, _) in self.store.after(self.scrubbed).take(SCAN_RECORDS_MAX) {
+        for (id, entry, _) in self.store.after(self.scrubbed).take(SCAN_RECORDS_MAX) {
             last = Some(*id);
-            if held.cell().is_none() {
+            if entry.cell().is_none() {
                 found = last;
                 break;
             }

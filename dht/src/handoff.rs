@@ -6,7 +6,7 @@
 //!
 //! After a change of the membership has settled, and regularly, a node sends its sums ([`Message::Compare`]). A
 //! receiver with a different sum offers its shared records by id and digest ([`Message::Offer`]); the other side lists
-//! the missing ones ([`Message::Lack`]) and receives them. Both sides do this, so both end with the join. No iterative
+//! the missing ones ([`Message::Missing`]) and receives them. Both sides do this, so both end with the join. No iterative
 //! lookup and no publisher is needed: one exchange per pair of owners synchronises all records between them.
 //!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
@@ -20,7 +20,7 @@ use crate::Dht;
 use crate::distance::Id;
 use crate::event::Event;
 use crate::load::Load;
-use crate::message::{Message, Offered, Question, Refusal, Stored};
+use crate::message::{Message, Offered, PutResult, Refusal, RpcId};
 use crate::record::Record;
 use chinwag_base::limits::{HAND_OFF_RECORDS_MAX, LOADS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Digest, Moment, NodeId};
@@ -82,10 +82,10 @@ struct Receiver {
     /// Whether all records were offered.
     offered_all: bool,
     /// The open offer: ids and digests.
-    offer: Option<(Question, Vec<(Id, Digest)>)>,
+    offer: Option<(RpcId, Vec<(Id, Digest)>)>,
     lacking: VecDeque<Id>,
     loading: BTreeSet<Id>,
-    sent: BTreeMap<Question, (Id, Digest)>,
+    sent: BTreeMap<RpcId, (Id, Digest)>,
     given: usize,
     /// Consecutive records refused for a reason other than space.
     refusals: usize,
@@ -225,20 +225,20 @@ impl Dht {
                 offered.push((*id, digest));
             }
         }
-        let question = (!offered.is_empty()).then(|| self.question());
+        let rpc = (!offered.is_empty()).then(|| self.rpc());
         let now = self.now;
         let Some(receiver) = self.hand_off.receivers.get_mut(&peer) else { return };
         receiver.cursor = cursor;
         receiver.offered_all = looked_at < SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
         receiver.moved = now;
-        if let Some(question) = question {
-            receiver.offer = Some((question, offered.clone()));
-            self.send(peer, Message::Offer { question, records: Offered(offered), leaving: self.is_leaving });
+        if let Some(rpc) = rpc {
+            receiver.offer = Some((rpc, offered.clone()));
+            self.send(peer, Message::Offer { rpc, records: Offered(offered), leaving: self.is_leaving });
         }
     }
 
     /// Answers with the offered records that are missing here.
-    pub(crate) fn on_offer(&mut self, from: NodeId, question: Question, records: Vec<(Id, Digest)>) {
+    pub(crate) fn on_offer(&mut self, from: NodeId, rpc: RpcId, records: Vec<(Id, Digest)>) {
         if self.is_leaving {
             return self.send_sum(from, false, false);
         }
@@ -249,13 +249,13 @@ impl Dht {
         };
         let positions = records.iter().enumerate().filter(|(_, offered)| lacking(offered));
         let positions = positions.map(|(position, _)| position as u16).collect();
-        self.send(from, Message::Lack { question, positions });
+        self.send(from, Message::Missing { rpc, positions });
     }
 
-    pub(crate) fn on_lack(&mut self, from: NodeId, question: Question, positions: &[u16]) {
+    pub(crate) fn on_lack(&mut self, from: NodeId, rpc: RpcId, positions: &[u16]) {
         let now = self.now;
         let Some(receiver) = self.hand_off.receivers.get_mut(&from) else { return };
-        let Some((_, offered)) = receiver.offer.take_if(|(offer, _)| *offer == question) else { return };
+        let Some((_, offered)) = receiver.offer.take_if(|(offer, _)| *offer == rpc) else { return };
         receiver.moved = now;
         let lacking: BTreeSet<u16> = positions.iter().copied().collect();
         let (lacks, holds): (Vec<_>, Vec<_>) =
@@ -275,7 +275,7 @@ impl Dht {
                 return;
             }
             let Some(id) = receiver.lacking.pop_front() else { return };
-            match self.store.get(&id, self.wall()).map(|held| held.to_record(None)) {
+            match self.store.get(&id, self.wall()).map(|entry| entry.to_record(None)) {
                 Some(Some(record)) => self.send_on(peer, id, record),
                 Some(None) => {
                     if let Some(receiver) = self.hand_off.receivers.get_mut(&peer) {
@@ -290,14 +290,14 @@ impl Dht {
     }
 
     fn send_on(&mut self, peer: NodeId, id: Id, mut record: Record) {
-        let question = self.question();
-        let Some((held, digest)) = self.store.get(&id, self.wall()).zip(self.store.digest(&id)) else {
+        let rpc = self.rpc();
+        let Some((entry, digest)) = self.store.get(&id, self.wall()).zip(self.store.digest(&id)) else {
             return;
         };
-        record.ttl_ms = held.retention.left_ms(self.uptime());
+        record.ttl_ms = entry.retention.left_ms(self.uptime());
         if let Some(receiver) = self.hand_off.receivers.get_mut(&peer) {
-            receiver.sent.insert(question, (id, digest));
-            self.send(peer, Message::Put { question, record, passed_on: true });
+            receiver.sent.insert(rpc, (id, digest));
+            self.send(peer, Message::Put { rpc, record, forwarded: true });
         }
     }
 
@@ -312,23 +312,23 @@ impl Dht {
     }
 
     /// Handles the answer to a handed-over record. Returns whether it was one.
-    pub(crate) fn hand_off_stored(&mut self, from: NodeId, question: Question, verdict: &Stored) -> bool {
+    pub(crate) fn hand_off_stored(&mut self, from: NodeId, rpc: RpcId, verdict: &PutResult) -> bool {
         let now = self.now;
         let Some(receiver) = self.hand_off.receivers.get_mut(&from) else { return false };
-        let Some((id, digest)) = receiver.sent.remove(&question) else { return false };
+        let Some((id, digest)) = receiver.sent.remove(&rpc) else { return false };
         receiver.moved = now;
         match verdict {
-            Stored::Refused(Refusal::Record(_)) if receiver.refusals + 1 < REFUSALS_MAX => {
+            PutResult::Refused(Refusal::Record(_)) if receiver.refusals + 1 < REFUSALS_MAX => {
                 receiver.refusals += 1;
             }
             // A full owner won't have space in a moment either. It stays in the queue, because a comparison meanwhile
             // would change nothing, and the next one may be too late.
-            Stored::Refused(_) => {
+            PutResult::Refused(_) => {
                 self.hand_off.receivers.remove(&from);
                 self.hand_off.waiting.insert(from);
                 self.hand_off.refused_until.insert(from, now + REFUSED_FOR);
             }
-            Stored::Alone | Stored::Merged(_) => {
+            PutResult::Durable | PutResult::Merged(_) => {
                 receiver.given += 1;
                 receiver.refusals = 0;
                 self.held_by(id, digest, from);
@@ -354,9 +354,9 @@ impl Dht {
     }
 
     /// The latest question of a hand-off to `peer`.
-    pub(crate) fn hand_off_question(&self, peer: NodeId) -> Option<Question> {
+    pub(crate) fn hand_off_question(&self, peer: NodeId) -> Option<RpcId> {
         let receiver = self.hand_off.receivers.get(&peer)?;
-        let offer = receiver.offer.as_ref().map(|(question, _)| *question);
+        let offer = receiver.offer.as_ref().map(|(rpc, _)| *rpc);
         receiver.sent.keys().next_back().copied().max(offer)
     }
 

@@ -110,7 +110,7 @@ pub enum Input {
         /// New or changed members.
         members: Vec<Member>,
         /// Nodes that are no longer members.
-        gone: Vec<NodeId>,
+        removed: Vec<NodeId>,
     },
     /// Whether the members given so far are all members; true until this input says otherwise. While it is false, no tombstone counts as
     /// seen by all members.
@@ -123,11 +123,11 @@ pub enum Input {
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
     /// A client's request. Answered by [`Output::Reply`].
-    Ask {
+    Request {
         /// Request id, repeated in the reply.
         request: RequestId,
         /// The request.
-        ask: Ask,
+        op: RecordOp,
         /// Latest time of the reply.
         until: Moment,
     },
@@ -161,7 +161,7 @@ pub enum Input {
 
 /// A client's request.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Ask {
+pub enum RecordOp {
     /// Change a cell.
     Put {
         /// The cell's key.
@@ -214,7 +214,7 @@ pub enum Output {
         changes: Vec<(Id, Change)>,
     },
     /// A connection to this member is needed, for a question or a hand-off.
-    Reach {
+    Connect {
         /// The member.
         peer: NodeId,
     },
@@ -240,9 +240,9 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reply {
     /// The result.
-    pub result: Result<Outcome, AskError>,
+    pub result: Result<Outcome, DhtError>,
     /// The members asked, in order.
-    pub trace: Vec<Asked>,
+    pub trace: Vec<Attempt>,
     /// If the request found no record or element: the members that may hold it and couldn't be asked. The miss is definite
     /// only if this is empty.
     pub unasked: Vec<NodeId>,
@@ -268,7 +268,7 @@ pub enum Outcome {
 
 /// A member that was asked.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Asked {
+pub struct Attempt {
     /// The member, which may be this node.
     pub node: NodeId,
     /// Its rank by distance. Ranks below the number of owners are owners.
@@ -306,7 +306,7 @@ pub enum Verdict {
 
 /// Why a request failed. A put may have reached some owners, unless stated otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum DhtError {
     /// Too many open requests. Nothing was done.
     #[error("{open} requests are open, and no more are taken")]
     Busy {

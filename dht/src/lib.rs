@@ -49,11 +49,10 @@
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
 mod cell;
-mod context;
 mod distance;
 mod event;
 mod expiry;
-mod held;
+mod index_entry;
 mod io;
 mod message;
 mod placement;
@@ -72,18 +71,18 @@ mod rights;
 mod rtt;
 mod seen;
 
-pub use cell::{Cell, CellError, Edit};
+pub use cell::{CausalContext, Cell, CellError, Edit};
 pub use chinwag_base::BlobHash;
-pub use context::Context;
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
 pub use expiry::Ages;
-pub use held::{Body, Held, Retention};
+pub use index_entry::{Body, IndexEntry, Retention};
 pub use io::{
-    Ask, AskError, Asked, BatchId, Config, Input, LoadId, Member, Outcome, Output, Reply, RequestId, Verdict,
+    Attempt, BatchId, Config, DhtError, RecordOp, Input, LoadId, Member, Outcome, Output, Reply, RequestId,
+    Verdict,
 };
-pub use message::{Found, Message, Offered, Question, Refusal, Stored, Text, Want};
+pub use message::{GetResult, Message, Offered, PutResult, Refusal, RpcId, Text, Want};
 pub use placement::OWNERS_DEFAULT;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
 pub use store::{Change, PutError, Store, StoreLimits, Usage};

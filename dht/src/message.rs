@@ -9,42 +9,42 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 /// Identifies a question in its answer. Unique per sender and connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Question(pub u64);
+pub struct RpcId(pub u64);
 
 /// A message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Store this record. Answered by [`Message::Stored`] once it is durable.
+    /// Store this record. Answered by [`Message::PutReply`] once it is durable.
     Put {
         /// Repeated in the answer.
-        question: Question,
+        rpc: RpcId,
         /// A record, or a change of a cell.
         record: Record,
         /// Whether another owner hands it over, and not its publisher.
-        passed_on: bool,
+        forwarded: bool,
     },
     /// The result of a `Put`.
-    Stored {
+    PutReply {
         /// The question.
-        question: Question,
+        rpc: RpcId,
         /// The result.
-        verdict: Stored,
+        result: PutResult,
     },
     /// Requests a record.
     Get {
         /// Repeated in the answer.
-        question: Question,
+        rpc: RpcId,
         /// The record's key.
         key: RecordKey,
         /// Whether the bytes are needed.
         want: Want,
     },
     /// The answer to a `Get`.
-    Got {
+    GetReply {
         /// The question.
-        question: Question,
+        rpc: RpcId,
         /// The record, if any.
-        found: Found,
+        result: GetResult,
     },
     /// The sum over all records that sender and receiver both own. A receiver with another sum offers its records.
     Compare {
@@ -65,16 +65,16 @@ pub enum Message {
     /// Offers records.
     Offer {
         /// Repeated in the answer.
-        question: Question,
+        rpc: RpcId,
         /// Ids and digests.
         records: Offered,
         /// Whether the sender is leaving. Repeated here, because a full lane may have dropped its `Compare`.
         leaving: bool,
     },
     /// Requests offered records that are missing.
-    Lack {
+    Missing {
         /// The offer.
-        question: Question,
+        rpc: RpcId,
         /// Positions in the offer, ascending.
         positions: Vec<u16>,
     },
@@ -85,8 +85,8 @@ impl Message {
     pub fn record(&self) -> Option<&Record> {
         match self {
             Message::Put { record, .. }
-            | Message::Stored { verdict: Stored::Merged(record), .. }
-            | Message::Got { found: Found::Record(record), .. } => Some(record),
+            | Message::PutReply { result: PutResult::Merged(record), .. }
+            | Message::GetReply { result: GetResult::Record(record), .. } => Some(record),
             _ => None,
         }
     }
@@ -94,9 +94,9 @@ impl Message {
 
 /// The result of a put.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Stored {
+pub enum PutResult {
     /// Durable, and the cell contains nothing that the put hadn't seen.
-    Alone,
+    Durable,
     /// Durable, but the cell contains more: here is all of it. The writer may want to replace that too.
     Merged(Record),
     /// Refused.
@@ -160,14 +160,14 @@ impl<'de> Deserialize<'de> for Text {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
     /// The whole record.
-    Whole,
+    Record,
     /// Its digest, without a blob's bytes.
     Digest,
 }
 
 /// An owner's answer to a read.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Found {
+pub enum GetResult {
     /// The record, which may be a tombstone.
     Record(Record),
     /// The digest of an existing record.

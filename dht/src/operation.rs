@@ -13,8 +13,8 @@
 
 use crate::cell::{Cell, Edit};
 use crate::distance::Id;
-use crate::io::{Asked, RequestId, Verdict};
-use crate::message::{Found, Message, Question, Stored, Want};
+use crate::io::{Attempt, RequestId, Verdict};
+use crate::message::{GetResult, Message, PutResult, RpcId, Want};
 use crate::placement::Placement;
 use crate::record::{Record, RecordKey};
 use chinwag_base::{Moment, NodeId, WallTime};
@@ -38,7 +38,7 @@ pub(crate) enum Origin {
 pub(crate) struct Operations {
     pub(crate) open: BTreeMap<u64, Operation>,
     pub(crate) requests: BTreeMap<RequestId, u64>,
-    pub(crate) questions: BTreeMap<Question, (u64, usize)>,
+    pub(crate) questions: BTreeMap<RpcId, (u64, usize)>,
     pub(crate) timers: BTreeSet<(Moment, u64)>,
     /// Answered operations that wait for late owners, oldest first; some may already be closed.
     pub(crate) answered: VecDeque<u64>,
@@ -95,10 +95,10 @@ pub(crate) struct Put {
 /// A member that was asked.
 #[derive(Debug)]
 pub(crate) struct Inquiry {
-    pub(crate) shown: Asked,
+    pub(crate) shown: Attempt,
     pub(crate) at: Moment,
     pub(crate) late_at: Moment,
-    pub(crate) question: Option<Question>,
+    pub(crate) rpc: Option<RpcId>,
     /// Its record.
     pub(crate) holds: Option<Holds>,
 }
@@ -114,8 +114,8 @@ pub(crate) enum Holds {
 /// A member's answer.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    Stored(Stored),
-    Got(Found),
+    Stored(PutResult),
+    Got(GetResult),
 }
 
 impl Operations {
@@ -149,11 +149,11 @@ impl Operations {
 
 impl Work {
     /// The message for the members to ask.
-    pub(crate) fn question(&self, question: Question) -> Message {
+    pub(crate) fn rpc(&self, rpc: RpcId) -> Message {
         match self {
-            Work::Put(put) => Message::Put { question, record: put.record.clone(), passed_on: false },
-            Work::Get { key, .. } => Message::Get { question, key: key.clone(), want: Want::Whole },
-            Work::Find { key } => Message::Get { question, key: key.clone(), want: Want::Digest },
+            Work::Put(put) => Message::Put { rpc, record: put.record.clone(), forwarded: false },
+            Work::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },
+            Work::Find { key } => Message::Get { rpc, key: key.clone(), want: Want::Digest },
         }
     }
 }
@@ -189,9 +189,7 @@ impl Operation {
 
     /// Whether members asked in this round may still answer.
     pub(crate) fn may_answer(&self) -> bool {
-        self.this_round()
-            .iter()
-            .any(|asked| asked.question.is_some() || asked.shown.verdict == Verdict::Waiting)
+        self.this_round().iter().any(|asked| asked.rpc.is_some() || asked.shown.verdict == Verdict::Waiting)
     }
 
     pub(crate) fn is_put(&self) -> bool {

@@ -4,8 +4,8 @@ use crate::Dht;
 use crate::cell::{Cell, CellError};
 use crate::commit::Waiter;
 use crate::event::Event;
-use crate::held::Held;
-use crate::io::{AskError, Outcome, Output, Reply, Verdict};
+use crate::index_entry::IndexEntry;
+use crate::io::{DhtError, Outcome, Output, Reply, Verdict};
 use crate::message::Message;
 use crate::operation::{Holds, Inquiry, LINGER, Operation, Origin, Put, Work};
 use crate::record::{Content, Record, RecordKey};
@@ -148,7 +148,7 @@ impl Dht {
         let refused = refusals.into_iter().next();
         // An unreachable member may still connect within the time limit.
         if let Some(why) = refused {
-            self.resolve(number, Err(AskError::Refused { why }));
+            self.resolve(number, Err(DhtError::Refused { why }));
         }
     }
 
@@ -162,12 +162,12 @@ impl Dht {
         let is_find = matches!(operation.work, Work::Find { .. });
         let is_blob = matches!(operation.work, Work::Get { key: RecordKey::Blob(_), .. });
         let needed = if is_blob { operation.this_round().len() } else { operation.quorum };
-        let result = if is_find { Ok(Outcome::Traced) } else { Err(AskError::Timeout { answered, needed }) };
+        let result = if is_find { Ok(Outcome::Traced) } else { Err(DhtError::Timeout { answered, needed }) };
         self.resolve(number, result);
     }
 
     /// Answers the client. The operation stays open for the remaining answers.
-    fn resolve(&mut self, number: u64, result: Result<Outcome, AskError>) {
+    fn resolve(&mut self, number: u64, result: Result<Outcome, DhtError>) {
         let (now, unasked) = (self.now, self.unasked(number, &result));
         let Some(operation) = self.operations.open.get_mut(&number) else { return };
         let close_at = now + LINGER;
@@ -198,12 +198,12 @@ impl Dht {
     }
 
     /// If `result` is a miss: the members that may hold the record and haven't answered.
-    fn unasked(&self, number: u64, result: &Result<Outcome, AskError>) -> Vec<NodeId> {
+    fn unasked(&self, number: u64, result: &Result<Outcome, DhtError>) -> Vec<NodeId> {
         let Some(operation) = self.operations.open.get(&number) else { return Vec::new() };
         let is_miss = match result {
             Ok(Outcome::Found(found)) => found.is_none(),
             Ok(Outcome::Traced) => operation.with(|verdict| *verdict == Verdict::Holds) == 0,
-            Err(AskError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+            Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
             _ => false,
         };
         if !is_miss {
@@ -218,7 +218,7 @@ impl Dht {
         unasked.into_iter().collect()
     }
 
-    fn repaired(&mut self, number: u64, result: Result<Outcome, AskError>, expires: Option<WallTime>) {
+    fn repaired(&mut self, number: u64, result: Result<Outcome, DhtError>, expires: Option<WallTime>) {
         let key = self.operations.open.get(&number).and_then(|op| match &op.work {
             Work::Get { key, .. } => Some(key.clone()),
             _ => None,
@@ -242,8 +242,8 @@ impl Dht {
         let Some(mut operation) = self.operations.open.remove(&number) else { return };
         self.operations.bytes -= operation.bytes;
         for asked in &operation.asked {
-            if let Some(question) = asked.question {
-                self.operations.questions.remove(&question);
+            if let Some(rpc) = asked.rpc {
+                self.operations.questions.remove(&rpc);
             }
         }
         let timers = operation.asked.iter().map(|asked| asked.late_at);
@@ -265,8 +265,8 @@ impl Dht {
         let Work::Get { found: Some(record), key, .. } = operation.work else { return };
         for node in &stale {
             if *node != self.me {
-                let question = self.question();
-                self.send(*node, Message::Put { question, record: record.clone(), passed_on: true });
+                let rpc = self.rpc();
+                self.send(*node, Message::Put { rpc, record: record.clone(), forwarded: true });
             } else if let Ok(record) = record.clone().validate(self.wall()) {
                 self.stage(record, Waiter::ReadRepair);
             }
@@ -285,7 +285,7 @@ pub(crate) fn merge(found: &mut Option<Record>, record: Record, wall: WallTime) 
     };
     let joined = match (before.clone().validate(wall), record.validate(wall)) {
         (Ok(mine), Ok(theirs)) => {
-            let ((mut mine, blob), (theirs, _)) = (Held::of(mine), Held::of(theirs));
+            let ((mut mine, blob), (theirs, _)) = (IndexEntry::of(mine), IndexEntry::of(theirs));
             match mine.join(&theirs) {
                 Ok(()) => mine.to_record(blob),
                 Err(_) => None,

@@ -12,7 +12,7 @@
 //!
 //! # Validation
 //! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
-//! reaches the DHT ([`Record::is_genuine`]), and the cell's publisher is one of their authors. The publisher of a blob is only a
+//! reaches the DHT ([`Record::verify`]), and the cell's publisher is one of their authors. The publisher of a blob is only a
 //! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a hand-off between
 //! owners contains blobs of many publishers, and these use no publisher's quota.
 
@@ -178,9 +178,9 @@ impl Record {
     }
 
     /// Whether the members named in a cell have signed their parts for this key and overlay. A blob has no signatures.
-    pub fn is_genuine(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
+    pub fn verify(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match (&self.key, &self.content) {
-            (RecordKey::Cell(key), Content::Cell(cell)) => cell.is_genuine(key, verifier, overlay),
+            (RecordKey::Cell(key), Content::Cell(cell)) => cell.verify(key, verifier, overlay),
             (RecordKey::Blob(_), Content::Cell(_)) => false,
             (_, Content::Blob(_)) => true,
         }
@@ -363,7 +363,7 @@ mod tests {
                     prop_assert_eq!(again.as_ref(), Ok(&record));
                     let _ = record.validate(NOW);
                 }
-                let _ = codec::decode::<65_536, crate::Held>(&bytes);
+                let _ = codec::decode::<65_536, crate::IndexEntry>(&bytes);
                 let _ = codec::decode::<65_536, crate::Message>(&bytes);
                 if let Some(key) = RecordKey::from_bytes(&bytes) {
                     prop_assert_eq!(key.to_bytes(), bytes);

@@ -13,7 +13,7 @@ mod deadlines;
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
-use crate::held::{Held, Retention};
+use crate::index_entry::{IndexEntry, Retention};
 use crate::record::ValidRecord;
 use chinwag_base::limits::{
     BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
@@ -108,16 +108,16 @@ pub struct Usage {
 }
 
 impl Usage {
-    fn add(&mut self, held: &Held) {
+    fn add(&mut self, entry: &IndexEntry) {
         self.records += 1;
-        self.memory_bytes += held.memory_bytes();
-        self.blob_bytes += held.blob_bytes();
+        self.memory_bytes += entry.memory_bytes();
+        self.blob_bytes += entry.blob_bytes();
     }
 
-    fn subtract(&mut self, held: &Held) {
+    fn subtract(&mut self, entry: &IndexEntry) {
         self.records -= 1;
-        self.memory_bytes -= held.memory_bytes();
-        self.blob_bytes -= held.blob_bytes();
+        self.memory_bytes -= entry.memory_bytes();
+        self.blob_bytes -= entry.blob_bytes();
     }
 }
 
@@ -125,23 +125,23 @@ impl Usage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// Stores this row, and a new blob's bytes.
-    Keep {
+    Write {
         /// The row.
-        held: Arc<Held>,
+        entry: Arc<IndexEntry>,
         /// The blob's bytes, unless they are already on disk.
         blob: Option<Arc<[u8]>>,
     },
     /// Deletes the row and the blob's bytes.
-    Drop,
+    Delete,
 }
 
 /// A durable row.
 #[derive(Debug, Clone)]
 struct Row {
-    held: Arc<Held>,
+    entry: Arc<IndexEntry>,
     is_hidden: bool,
     /// What other owners see of it, and the digest of that.
-    shown: Option<(Arc<Held>, Digest)>,
+    shown: Option<(Arc<IndexEntry>, Digest)>,
 }
 
 /// The records of an owner.
@@ -168,10 +168,10 @@ impl Store {
     }
 
     /// The durable row, which may be a tombstone. Of an expired row, only its tombstone.
-    pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<Held>> {
+    pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         let row = self.rows.get(id)?;
-        let shown = row.shown.as_ref().map(|(held, _)| held);
-        [&row.held].into_iter().chain(shown).find(|held| !held.has_ended(now))
+        let shown = row.shown.as_ref().map(|(entry, _)| entry);
+        [&row.entry].into_iter().chain(shown).find(|entry| !entry.has_ended(now))
     }
 
     /// The digest of the durable row, as other owners see it.
@@ -180,65 +180,65 @@ impl Store {
     }
 
     /// The latest row, staged or durable, hidden or not.
-    fn latest(&self, id: &Id) -> Option<&Arc<Held>> {
+    fn latest(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
-            Some(Change::Keep { held, .. }) => Some(held),
-            Some(Change::Drop) => None,
-            None => self.rows.get(id).map(|row| &row.held),
+            Some(Change::Write { entry, .. }) => Some(entry),
+            Some(Change::Delete) => None,
+            None => self.rows.get(id).map(|row| &row.entry),
         }
     }
 
     /// The row including staged changes.
-    pub fn newest(&self, id: &Id, now: WallTime) -> Option<&Arc<Held>> {
+    pub fn newest(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
-            Some(Change::Keep { held, .. }) => Some(held).filter(|held| !held.has_ended(now)),
-            Some(Change::Drop) => None,
+            Some(Change::Write { entry, .. }) => Some(entry).filter(|entry| !entry.has_ended(now)),
+            Some(Change::Delete) => None,
             None => self.get(id, now),
         }
     }
 
     /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable
     /// state. New values replace those that are hidden at `now`. A client's put must not exceed the size limit of a cell; records
-    /// handed over by owners (`passed_on`) were already acknowledged and may.
+    /// handed over by owners (`forwarded`) were already acknowledged and may.
     ///
     /// # Errors
     /// [`PutError`]; nothing has changed.
     pub fn stage(
         &mut self,
         record: ValidRecord,
-        passed_on: bool,
+        forwarded: bool,
         now: WallTime,
     ) -> Result<Option<Id>, PutError> {
         let id = record.key.id();
-        let (mut held, mut blob) = Held::of(record);
-        held.is_charged = !passed_on || held.cell().is_some();
+        let (mut entry, mut blob) = IndexEntry::of(record);
+        entry.is_charged = !forwarded || entry.cell().is_some();
         // A change that only removes is accepted even if the cell stays too large.
-        let adds = held.cell().is_some_and(|cell| !cell.is_deleted());
-        held.retention.since = self.uptime;
+        let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
+        entry.retention.since = self.uptime;
         if let Some(before) = self.latest(&id) {
-            let mut joined = Held::clone(before);
-            joined.join(&held)?;
+            let mut joined = IndexEntry::clone(before);
+            joined.join(&entry)?;
             if joined == **before {
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
-            if !before.has_ended(now) || joined.has_ended(now) || held.cell().is_none() {
-                held = joined;
+            if !before.has_ended(now) || joined.has_ended(now) || entry.cell().is_none() {
+                entry = joined;
             } else if let Some(mut tombstone) = before.entombed(self.uptime) {
-                tombstone.join(&held)?;
-                held = tombstone;
+                tombstone.join(&entry)?;
+                entry = tombstone;
             }
             // The bytes are on disk, unless they are staged too.
-            if !matches!(self.staged.get(&id), Some(Change::Keep { blob: Some(_), .. })) {
+            if !matches!(self.staged.get(&id), Some(Change::Write { blob: Some(_), .. })) {
                 blob = None;
             }
         }
-        if adds && !passed_on && held.cell().is_some_and(Cell::is_too_large) {
+        if adds && !forwarded && entry.cell().is_some_and(Cell::is_too_large) {
             return Err(CellError::Full.into());
         }
-        self.check_room(&id, &held)?;
+        self.check_room(&id, &entry)?;
         self.unstage(&id);
-        self.all_staged.add(&held);
-        self.staged.insert(id, Change::Keep { held: Arc::new(held), blob });
+        self.all_staged.add(&entry);
+        self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob });
         Ok(Some(id))
     }
 
@@ -246,7 +246,7 @@ impl Store {
     pub fn stage_drop(&mut self, id: Id) -> bool {
         let drops = self.rows.contains_key(&id) && !self.staged.contains_key(&id);
         if drops {
-            self.staged.insert(id, Change::Drop);
+            self.staged.insert(id, Change::Delete);
         }
         drops
     }
@@ -254,7 +254,7 @@ impl Store {
     /// Stages the remainder of a row whose retention has ended: a tombstone, or nothing. Returns false if another change is
     /// staged for it.
     pub(crate) fn stage_end(&mut self, id: Id) -> bool {
-        match self.rows.get(&id).and_then(|row| row.held.entombed(self.uptime)) {
+        match self.rows.get(&id).and_then(|row| row.entry.entombed(self.uptime)) {
             Some(tombstone) => self.stage_row(id, tombstone),
             None => self.stage_drop(id),
         }
@@ -264,18 +264,21 @@ impl Store {
     /// is staged for it.
     pub(crate) fn stage_synced(&mut self, id: Id) -> bool {
         let Some(row) = self.rows.get(&id) else { return false };
-        let ttl_ms = row.held.retention.left_ms(self.uptime).min(TOMBSTONE_LIFE_MS);
+        let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_LIFE_MS);
         self.stage_row(
             id,
-            Held { retention: Retention { since: self.uptime, ttl_ms }, ..Held::clone(&row.held) },
+            IndexEntry {
+                retention: Retention { since: self.uptime, ttl_ms },
+                ..IndexEntry::clone(&row.entry)
+            },
         )
     }
 
-    fn stage_row(&mut self, id: Id, held: Held) -> bool {
+    fn stage_row(&mut self, id: Id, entry: IndexEntry) -> bool {
         let is_free = !self.staged.contains_key(&id);
         if is_free {
-            self.all_staged.add(&held);
-            self.staged.insert(id, Change::Keep { held: Arc::new(held), blob: None });
+            self.all_staged.add(&entry);
+            self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob: None });
         }
         is_free
     }
@@ -283,8 +286,8 @@ impl Store {
     /// Hides a visible row, or shows a hidden one. The disk is not involved.
     pub(crate) fn toggle(&mut self, id: Id) {
         let Some(is_hidden) = self.rows.get(&id).map(|row| row.is_hidden) else { return };
-        if let Some(held) = self.remove(&id) {
-            self.insert(id, held, !is_hidden);
+        if let Some(entry) = self.remove(&id) {
+            self.insert(id, entry, !is_hidden);
         }
     }
 
@@ -304,8 +307,8 @@ impl Store {
     /// Applies a durable change. Changes staged since then stay staged.
     pub fn apply(&mut self, id: Id, change: &Change) {
         self.remove(&id);
-        if let Change::Keep { held, .. } = change {
-            self.insert(id, held.clone(), false);
+        if let Change::Write { entry, .. } = change {
+            self.insert(id, entry.clone(), false);
         }
         if self.staged.get(&id) == Some(change) {
             self.unstage(&id);
@@ -314,35 +317,35 @@ impl Store {
 
     /// Drops the staged change of a record after the disk refused it.
     pub fn unstage(&mut self, id: &Id) {
-        if let Some(Change::Keep { held, .. }) = self.staged.remove(id) {
-            self.all_staged.subtract(&held);
+        if let Some(Change::Write { entry, .. }) = self.staged.remove(id) {
+            self.all_staged.subtract(&entry);
         }
     }
 
     /// Adds a row recovered from disk. Limits don't apply. `is_new` stages it, because it differs from the one on disk.
-    pub fn recover(&mut self, held: Held, is_new: bool) -> Id {
-        let (id, held) = (held.key.id(), Arc::new(held));
+    pub fn recover(&mut self, entry: IndexEntry, is_new: bool) -> Id {
+        let (id, entry) = (entry.key.id(), Arc::new(entry));
         self.remove(&id);
-        self.insert(id, held.clone(), false);
+        self.insert(id, entry.clone(), false);
         if is_new {
-            self.all_staged.add(&held);
-            self.staged.insert(id, Change::Keep { held, blob: None });
+            self.all_staged.add(&entry);
+            self.staged.insert(id, Change::Write { entry, blob: None });
         }
         id
     }
 
     /// Removes a damaged row from the index, so that the record can be received again.
-    pub fn forget(&mut self, id: &Id) -> Option<Arc<Held>> {
+    pub fn forget(&mut self, id: &Id) -> Option<Arc<IndexEntry>> {
         // A staged change relies on the damaged bytes.
         self.unstage(id);
         self.remove(id)
     }
 
     /// The durable rows after `cursor`, in id order, as other owners see them.
-    pub fn after(&self, cursor: Option<Id>) -> impl Iterator<Item = (&Id, &Arc<Held>, Digest)> {
+    pub fn after(&self, cursor: Option<Id>) -> impl Iterator<Item = (&Id, &Arc<IndexEntry>, Digest)> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let rows = self.rows.range((from, Bound::Unbounded));
-        rows.filter_map(|(id, row)| row.shown.as_ref().map(|(held, digest)| (id, held, *digest)))
+        rows.filter_map(|(id, row)| row.shown.as_ref().map(|(entry, digest)| (id, entry, *digest)))
     }
 
     /// Number and size of the durable records, including hidden ones.
@@ -360,61 +363,62 @@ impl Store {
         self.publishers.get(publisher).copied().unwrap_or_default()
     }
 
-    /// Whether `held` fits if it replaces the current row. Staged changes count too.
-    fn check_room(&self, id: &Id, held: &Held) -> Result<(), PutError> {
-        let before = self.rows.get(id).map(|row| &row.held);
+    /// Whether `entry` fits if it replaces the current row. Staged changes count too.
+    fn check_room(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
+        let before = self.rows.get(id).map(|row| &row.entry);
         let limits = self.limits;
         if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
             return Err(PutError::Records { records_max: limits.records_max });
         }
-        let freed = |of: fn(&Held) -> usize| before.map_or(0, |before| of(before));
-        let memory_bytes = self.all.memory_bytes + self.all_staged.memory_bytes - freed(Held::memory_bytes);
-        if memory_bytes + held.memory_bytes() > limits.memory_bytes_max {
+        let freed = |of: fn(&IndexEntry) -> usize| before.map_or(0, |before| of(before));
+        let memory_bytes =
+            self.all.memory_bytes + self.all_staged.memory_bytes - freed(IndexEntry::memory_bytes);
+        if memory_bytes + entry.memory_bytes() > limits.memory_bytes_max {
             return Err(PutError::Memory { bytes_max: limits.memory_bytes_max, bytes: memory_bytes });
         }
-        let blob_bytes = self.all.blob_bytes + self.all_staged.blob_bytes - freed(Held::blob_bytes);
-        if blob_bytes + held.blob_bytes() > limits.blob_bytes_max {
+        let blob_bytes = self.all.blob_bytes + self.all_staged.blob_bytes - freed(IndexEntry::blob_bytes);
+        if blob_bytes + entry.blob_bytes() > limits.blob_bytes_max {
             return Err(PutError::Blobs { bytes_max: limits.blob_bytes_max, bytes: blob_bytes });
         }
-        if !held.is_charged {
+        if !entry.is_charged {
             return Ok(());
         }
-        let mut usage = self.usage_of(&held.publisher);
-        if let Some(own) = before.filter(|before| before.is_charged && before.publisher == held.publisher) {
+        let mut usage = self.usage_of(&entry.publisher);
+        if let Some(own) = before.filter(|before| before.is_charged && before.publisher == entry.publisher) {
             usage.subtract(own);
         }
         if usage.records >= limits.publisher_records_max {
             return Err(PutError::PublisherRecords { records_max: limits.publisher_records_max });
         }
         let bytes = usage.memory_bytes + usage.blob_bytes;
-        if bytes + held.memory_bytes() + held.blob_bytes() > limits.publisher_bytes_max {
+        if bytes + entry.memory_bytes() + entry.blob_bytes() > limits.publisher_bytes_max {
             return Err(PutError::PublisherBytes { bytes_max: limits.publisher_bytes_max, bytes });
         }
         Ok(())
     }
 
-    fn insert(&mut self, id: Id, held: Arc<Held>, is_hidden: bool) {
-        self.all.add(&held);
-        if held.is_charged {
-            self.publishers.entry(held.publisher).or_default().add(&held);
+    fn insert(&mut self, id: Id, entry: Arc<IndexEntry>, is_hidden: bool) {
+        self.all.add(&entry);
+        if entry.is_charged {
+            self.publishers.entry(entry.publisher).or_default().add(&entry);
         }
-        self.deadlines.insert(id, &held, is_hidden);
-        let shown = if is_hidden { held.entombed(self.uptime).map(Arc::new) } else { Some(held.clone()) };
+        self.deadlines.insert(id, &entry, is_hidden);
+        let shown = if is_hidden { entry.entombed(self.uptime).map(Arc::new) } else { Some(entry.clone()) };
         let shown = shown.map(|shown| (shown.clone(), shown.digest()));
-        self.rows.insert(id, Row { held, is_hidden, shown });
+        self.rows.insert(id, Row { entry, is_hidden, shown });
     }
 
-    fn remove(&mut self, id: &Id) -> Option<Arc<Held>> {
-        let Row { held, is_hidden, .. } = self.rows.remove(id)?;
-        self.all.subtract(&held);
-        self.deadlines.remove(*id, &held, is_hidden);
-        if let Some(usage) = self.publishers.get_mut(&held.publisher).filter(|_| held.is_charged) {
-            usage.subtract(&held);
+    fn remove(&mut self, id: &Id) -> Option<Arc<IndexEntry>> {
+        let Row { entry, is_hidden, .. } = self.rows.remove(id)?;
+        self.all.subtract(&entry);
+        self.deadlines.remove(*id, &entry, is_hidden);
+        if let Some(usage) = self.publishers.get_mut(&entry.publisher).filter(|_| entry.is_charged) {
+            usage.subtract(&entry);
             if usage.records == 0 {
-                self.publishers.remove(&held.publisher);
+                self.publishers.remove(&entry.publisher);
             }
         }
-        Some(held)
+        Some(entry)
     }
 }
 
@@ -477,12 +481,12 @@ mod tests {
         let gone = one.plan(&Edit::Delete, Dot::new(replica(2), 1), Hlc::ZERO, None).unwrap();
         take(&mut store, record("k", gone)).unwrap();
         assert_eq!(store.stage(record("k", one), false, NOW), Ok(None), "a late copy does not come back");
-        let held = store.get(&id("k"), NOW).unwrap();
-        assert!(held.is_tombstone());
+        let entry = store.get(&id("k"), NOW).unwrap();
+        assert!(entry.is_tombstone());
         let end = Uptime::ZERO.plus_ms(TOMBSTONE_LIFE_MS_MAX);
         assert_eq!(store.deadlines.retained().collect::<Vec<_>>(), [(end, id("k"))]);
         assert!(store.stage_end(id("k")));
-        store.apply(id("k"), &Change::Drop);
+        store.apply(id("k"), &Change::Delete);
         assert_eq!((store.usage(), store.deadlines), Default::default());
     }
 
@@ -491,12 +495,12 @@ mod tests {
         let mut store = Store::default();
         let first = store.stage(blob(b"hello", 1), false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
-        assert!(matches!(&change, Change::Keep { blob: Some(bytes), .. } if **bytes == *b"hello"));
+        assert!(matches!(&change, Change::Write { blob: Some(bytes), .. } if **bytes == *b"hello"));
         store.apply(first, &change);
         let longer = Record::blob(*b"hello", node(1), NOW).until(None, NOW).validate(NOW).unwrap();
         store.stage(longer, false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
-        assert!(matches!(&change, Change::Keep { blob: None, held } if held.expires.is_none()));
+        assert!(matches!(&change, Change::Write { blob: None, entry } if entry.expires.is_none()));
         store.apply(first, &change);
         assert_eq!(store.stage(blob(b"hello", 1), false, NOW), Ok(None), "a shorter life changes nothing");
         assert_eq!(store.usage().blob_bytes, 5);
@@ -553,12 +557,12 @@ mod tests {
                     }
                 }
                 let mut all = Usage::default();
-                store.rows.values().for_each(|row| all.add(&row.held));
+                store.rows.values().for_each(|row| all.add(&row.entry));
                 prop_assert_eq!(store.usage(), all);
                 prop_assert!(all.records <= limits.records_max && all.blob_bytes <= limits.blob_bytes_max);
                 prop_assert!(all.memory_bytes <= limits.memory_bytes_max);
                 let mut deadlines = Deadlines::default();
-                store.rows.iter().for_each(|(id, row)| deadlines.insert(*id, &row.held, row.is_hidden));
+                store.rows.iter().for_each(|(id, row)| deadlines.insert(*id, &row.entry, row.is_hidden));
                 prop_assert_eq!(&store.deadlines, &deadlines);
                 let of_publishers: usize = store.publishers.values().map(|usage| usage.records).sum();
                 prop_assert_eq!(of_publishers, all.records);
@@ -577,7 +581,7 @@ mod tests {
             let fill = |records: Vec<ValidRecord>| {
                 let mut store = Store::default();
                 records.into_iter().for_each(|record| take(&mut store, record).unwrap());
-                store.rows.into_iter().map(|(id, row)| (id, row.held.digest())).collect::<Vec<_>>()
+                store.rows.into_iter().map(|(id, row)| (id, row.entry.digest())).collect::<Vec<_>>()
             };
             prop_assert_eq!(fill(valid), fill(other));
         }

@@ -31,7 +31,7 @@ pub struct Recovered {
     /// The members and the roll.
     pub members: StoredMembers,
     /// The index of records.
-    pub records: Vec<chinwag_dht::Held>,
+    pub records: Vec<chinwag_dht::IndexEntry>,
     /// The last stored [`Node::ages`](crate::Node::ages).
     pub ages: Ages,
 }

@@ -488,7 +488,7 @@ impl Node {
             return;
         }
         self.outputs.push_back(match output {
-            From::Reach { peer } => {
+            From::Connect { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::Wanted { peer });
             }
             From::Send { to, message } => send(to, Lane::Bulk, &Frame::Dht(message)),
@@ -536,7 +536,7 @@ impl Node {
             }
         }
         self.gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
-        self.dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, gone });
+        self.dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
         let rtt = |peer: NodeId| Some((peer, self.membership.round_trip(&peer)?));
         let round_trips: Vec<_> = self.dht.unmeasured().filter_map(rtt).collect();
         if !round_trips.is_empty() {

@@ -194,9 +194,9 @@ impl World {
         self.give(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
     }
 
-    fn ask(&mut self, id: NodeId, ask: chinwag_dht::Ask) -> chinwag_dht::Reply {
+    fn ask(&mut self, id: NodeId, ask: chinwag_dht::RecordOp) -> chinwag_dht::Reply {
         let until = self.now() + Duration::from_secs(2);
-        self.give(id, Dht::Ask { request: RequestId(1), ask, until });
+        self.give(id, Dht::Request { request: RequestId(1), op: ask, until });
         self.run(Duration::from_secs(3));
         match self.replies.remove(&(id, RequestId(1))) {
             Some(Reply::Dht(reply)) => reply,
@@ -527,7 +527,7 @@ fn after_a_start_stored_members_count_as_online_until_they_could_have_answered()
 
 #[test]
 fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
-    use chinwag_dht::{Ask, AskError, Edit, Outcome, RecordKey};
+    use chinwag_dht::{DhtError, RecordOp, Edit, Outcome, RecordKey};
     let mut world = World::new();
     let ids = [world.join(1), world.join(2), world.join_as(3, Role::Reader, Recovered::default())];
     for (n, a) in ids.iter().enumerate() {
@@ -535,7 +535,7 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
     }
     world.run(Duration::from_secs(1));
     let value: chinwag_base::Value = b"hello".to_vec().try_into().unwrap();
-    let put = Ask::Put {
+    let put = RecordOp::Put {
         key: "k".parse().unwrap(),
         edit: Edit::Set(value.clone()),
         expires: None,
@@ -543,14 +543,14 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
     };
     let reply = world.ask(ids[0], put.clone());
     assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 2, owners: 2, .. })), "{reply:?}");
-    let get = Ask::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: None };
+    let get = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: None };
     for id in ids {
         let reply = world.ask(id, get.clone());
         let Ok(Outcome::Found(Some(record))) = &reply.result else { panic!("{reply:?}") };
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
         assert!(matches!(cell.read(), Some(Read::Register { value: held, .. }) if held == value));
     }
-    assert_eq!(world.ask(ids[2], put).result, Err(AskError::Reader));
+    assert_eq!(world.ask(ids[2], put).result, Err(DhtError::Reader));
     // A reader owns no records, and neither does a member that left.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
     world.give(ids[1], Membership::Stop);

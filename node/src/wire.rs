@@ -99,7 +99,7 @@ impl Frame {
     pub fn is_genuine(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match self {
             Frame::Gossip(message) => message.bundles().iter().all(|bundle| verifier.verify(bundle, overlay)),
-            Frame::Dht(message) => message.record().is_none_or(|record| record.is_genuine(verifier, overlay)),
+            Frame::Dht(message) => message.record().is_none_or(|record| record.verify(verifier, overlay)),
             Frame::Membership(_) => true,
         }
     }

@@ -9,7 +9,7 @@ use crate::net::kad::BlobStore;
 use crate::store::dht::RecordReader;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
-use chinwag_dht::{Ask, BlobHash, Content, Outcome, Record, RecordKey, ValidRecord};
+use chinwag_dht::{BlobHash, Content, RecordOp, Outcome, Record, RecordKey, ValidRecord};
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -133,9 +133,9 @@ impl BlobStore for OverlayBlobStore {
         let cache = self.cache.clone();
         tokio::spawn(async move {
             let (reply, answer) = oneshot::channel();
-            let ask = Ask::Get { key: RecordKey::Blob(hash), quorum: None };
+            let ask = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
             let until = clock::now() + FETCH_TIMEOUT;
-            let ask = move |request| chinwag_dht::Input::Ask { request, ask, until }.into();
+            let ask = move |request| chinwag_dht::Input::Request { request, op: ask, until }.into();
             let sent = commands.try_send(Command::Call(Box::new(ask), reply));
             drop(commands);
             let found = if sent.is_ok() { answer.await.ok() } else { None };

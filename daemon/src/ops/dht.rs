@@ -16,7 +16,7 @@ use chinwag_base::hex::HexError;
 use chinwag_base::limits::{RECORD_BYTES_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
-use chinwag_dht::{Ask, AskError, Content, Edit, Outcome, Record, RecordKey};
+use chinwag_dht::{Content, DhtError, RecordOp, Edit, Outcome, Record, RecordKey};
 use chinwag_os::clock;
 use request::{ask_owners, no_such_record};
 
@@ -40,7 +40,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         DhtOp::Del {} => Edit::Delete,
     };
     let expires = expiry_after(request.expires_ms)?;
-    let ask = Ask::Put { key: key.clone(), edit, expires, quorum: request.quorum.map(|n| n as usize) };
+    let ask = RecordOp::Put { key: key.clone(), edit, expires, quorum: request.quorum.map(|n| n as usize) };
     let replies = ask_owners(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtWritten {
@@ -58,7 +58,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let engine = state.member_engine().await?;
     let key = parse_key(key)?;
     let record_key = RecordKey::Cell(key.clone());
-    let ask = Ask::Get { key: record_key.clone(), quorum: query.quorum.map(|n| n as usize) };
+    let ask = RecordOp::Get { key: record_key.clone(), quorum: query.quorum.map(|n| n as usize) };
     let replies = ask_owners(&engine, ask, record_key, query.timeout_ms).await?;
     let found = match replies.outcome()? {
         Outcome::Found(Some(Record { content: Content::Cell(cell), expires, .. })) => {
@@ -122,9 +122,9 @@ pub(crate) async fn find_blob(
 
 async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtFound, Failure> {
     let engine = state.member_engine().await?;
-    let mut replies = ask_owners(&engine, Ask::Find { key: key.clone() }, key, query.timeout_ms).await?;
+    let mut replies = ask_owners(&engine, RecordOp::Find { key: key.clone() }, key, query.timeout_ms).await?;
     // A timeout is not an error here, because the trace shows which members didn't reply.
-    if !matches!(replies.result, Err(AskError::Timeout { .. })) {
+    if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
         replies.outcome()?;
     }
     replies.trace.sort_by_key(|asked| asked.rank);
@@ -148,7 +148,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     }
     let expires = expiry_after(query.expires_ms)?;
     let hash = BlobHash::of(bytes);
-    let ask = Ask::PutBlob { bytes: bytes.into(), expires, quorum: query.quorum.map(|n| n as usize) };
+    let ask = RecordOp::PutBlob { bytes: bytes.into(), expires, quorum: query.quorum.map(|n| n as usize) };
     let replies = ask_owners(&engine, ask, RecordKey::Blob(hash), query.timeout_ms).await?;
     let Outcome::Stored { holders, owners, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtBlob {
@@ -165,7 +165,7 @@ pub(crate) async fn blob(state: &State, hash: BlobHash, query: DhtTimeQuery) -> 
     let engine = state.member_engine().await?;
     let key = RecordKey::Blob(hash);
     let replies =
-        ask_owners(&engine, Ask::Get { key: key.clone(), quorum: None }, key, query.timeout_ms).await?;
+        ask_owners(&engine, RecordOp::Get { key: key.clone(), quorum: None }, key, query.timeout_ms).await?;
     if let Outcome::Found(Some(Record { content: Content::Blob(bytes), .. })) = replies.outcome()? {
         return Ok(bytes.to_vec());
     }

@@ -3,7 +3,7 @@
 //! A removal includes everything that its writer knew to be removed. So it replaces the removals that its writer has seen, and a
 //! cell has several only after concurrent writes.
 
-use crate::context::Context;
+use crate::cell::CausalContext;
 use chinwag_base::limits::CELL_REMOVALS_MAX;
 use chinwag_base::{NodeId, Signature};
 use chinwag_crdt::UNSIGNED;
@@ -20,7 +20,7 @@ pub(super) struct Proof {
 /// Removals, none of which includes another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
-pub(super) struct Removals(BTreeMap<Context, Proof>);
+pub(super) struct Removals(BTreeMap<CausalContext, Proof>);
 
 impl Removals {
     pub(super) const fn new() -> Self {
@@ -28,14 +28,14 @@ impl Removals {
     }
 
     /// One removal that isn't signed yet, or none if there are no dots.
-    pub(super) fn of(dots: Context, signer: NodeId) -> Self {
+    pub(super) fn of(dots: CausalContext, signer: NodeId) -> Self {
         let mut removals = Removals::new();
         removals.insert(&dots, Proof { signer, signature: UNSIGNED });
         removals
     }
 
     /// Adds a removal, unless another one includes it. Of two proofs for the same dots, the lesser is kept.
-    pub(super) fn insert(&mut self, dots: &Context, proof: Proof) {
+    pub(super) fn insert(&mut self, dots: &CausalContext, proof: Proof) {
         if let Some(ours) = self.0.get_mut(dots) {
             *ours = proof.min(*ours);
         } else if !dots.is_empty() && !self.0.keys().any(|ours| ours.includes(dots)) {
@@ -49,17 +49,17 @@ impl Removals {
     }
 
     /// All removed dots.
-    pub(super) fn dots(&self) -> Context {
-        let mut all = Context::new();
+    pub(super) fn dots(&self) -> CausalContext {
+        let mut all = CausalContext::new();
         self.0.keys().for_each(|dots| all.join(dots));
         all
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Context, &Proof)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&CausalContext, &Proof)> {
         self.0.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Context, &mut Proof)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&CausalContext, &mut Proof)> {
         self.0.iter_mut()
     }
 

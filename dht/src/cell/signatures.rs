@@ -2,7 +2,7 @@
 
 use super::Cell;
 use super::item::What;
-use crate::context::Context;
+use crate::cell::CausalContext;
 use chinwag_base::{Key, NodeId, OverlayId, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Signer, UNSIGNED, Verifier};
 use serde::Serialize;
@@ -14,7 +14,7 @@ const DOMAIN: &str = "chinwag dht 1";
 #[derive(Serialize)]
 enum Signed<'a> {
     Item(&'a Key, &'a Dot, &'a What, Option<WallTime>),
-    Removal(&'a Key, &'a Context),
+    Removal(&'a Key, &'a CausalContext),
 }
 
 impl Cell {
@@ -37,7 +37,7 @@ impl Cell {
     }
 
     /// Whether each part was signed by the member that it names, for this key and overlay.
-    pub fn is_genuine(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
+    pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
         self.items.iter().all(|(dot, item)| {
             let content = Signed::Item(key, dot, &item.what, item.expires);
             verifier.verify_content(item.signer(dot), (DOMAIN, &content), &item.signature, overlay)

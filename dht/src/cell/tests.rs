@@ -96,8 +96,8 @@ fn key() -> Key {
     "k".parse().unwrap()
 }
 
-fn is_genuine(cell: &Cell, key: &str) -> bool {
-    cell.is_genuine(&key.parse().unwrap(), &Verifier::default(), HERE)
+fn verify(cell: &Cell, key: &str) -> bool {
+    cell.verify(&key.parse().unwrap(), &Verifier::default(), HERE)
 }
 
 /// What a hostile owner may try: it changes a part, signs it itself, or takes one from elsewhere.
@@ -105,18 +105,18 @@ fn is_genuine(cell: &Cell, key: &str) -> bool {
 fn a_value_or_a_removal_in_the_name_of_another_member_is_not_genuine() {
     let one = put(1, 1, "one");
     let two = change(&one, &Edit::Set(value("two")), 1, 2);
-    assert!(is_genuine(&one, "k") && is_genuine(&two, "k"));
-    assert!(!is_genuine(&one, "other"), "a value of another key");
+    assert!(verify(&one, "k") && verify(&two, "k"));
+    assert!(!verify(&one, "other"), "a value of another key");
     let gone = change(&one, &Edit::Delete, 1, 2);
-    assert!(is_genuine(&gone, "k") && !is_genuine(&gone, "other"), "a removal of another key");
+    assert!(verify(&gone, "k") && !verify(&gone, "other"), "a removal of another key");
     let elsewhere = OverlayId::from_bytes([2; 16]);
-    assert!(!two.is_genuine(&key(), &Verifier::default(), elsewhere));
+    assert!(!two.verify(&key(), &Verifier::default(), elsewhere));
 
     let invented = |forge: &dyn Fn(&mut Cell)| {
         let mut forged = two.clone();
         forge(&mut forged);
         assert_ne!(forged, two);
-        !is_genuine(&forged, "k")
+        !verify(&forged, "k")
     };
     assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.what = What::Element(value("x")))));
     assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.expires = Some(NOW))));
@@ -133,7 +133,7 @@ fn a_value_or_a_removal_in_the_name_of_another_member_is_not_genuine() {
 fn a_member_that_signs_the_write_of_another_one_is_its_author() {
     let mut taken = Cell::new().plan(&Edit::Set(value("x")), dot(1, 1), at(1), None).unwrap();
     taken.sign(&key(), signer(2));
-    assert!(is_genuine(&taken, "k"));
+    assert!(verify(&taken, "k"));
     assert_eq!((taken.author(&dot(1, 1)), taken.publisher()), (Some(node(2)), node(2)));
     // The writer's own signature is preferred, in any order of arrival.
     let own = put(1, 1, "own");
@@ -195,7 +195,7 @@ proptest! {
         prop_assert_eq!(join(&a, &a), a.clone());
         prop_assert!(join(&a, &b).includes(&a) && join(&a, &b).includes(&b));
         let all = join(&join(&a, &b), &c);
-        prop_assert!(is_genuine(&all, "k"));
+        prop_assert!(verify(&all, "k"));
         let bytes = codec::encode(&all);
         prop_assert_eq!(codec::decode::<100_000, Cell>(&bytes).unwrap(), all);
     }

@@ -1,7 +1,7 @@
 //! The rows of a store, indexed by the times at which they are hidden or deleted.
 
 use crate::distance::Id;
-use crate::held::Held;
+use crate::index_entry::IndexEntry;
 use chinwag_base::limits::TOMBSTONE_LIFE_MS;
 use chinwag_base::{Uptime, WallTime};
 use std::collections::BTreeSet;
@@ -19,15 +19,15 @@ pub(crate) struct Deadlines {
 }
 
 impl Deadlines {
-    pub(super) fn insert(&mut self, id: Id, held: &Held, is_hidden: bool) {
-        self.update(id, held, is_hidden, true);
+    pub(super) fn insert(&mut self, id: Id, entry: &IndexEntry, is_hidden: bool) {
+        self.update(id, entry, is_hidden, true);
     }
 
-    pub(super) fn remove(&mut self, id: Id, held: &Held, is_hidden: bool) {
-        self.update(id, held, is_hidden, false);
+    pub(super) fn remove(&mut self, id: Id, entry: &IndexEntry, is_hidden: bool) {
+        self.update(id, entry, is_hidden, false);
     }
 
-    fn update(&mut self, id: Id, held: &Held, is_hidden: bool, is_present: bool) {
+    fn update(&mut self, id: Id, entry: &IndexEntry, is_hidden: bool, is_present: bool) {
         fn set<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
             if is_present {
                 index.insert(entry)
@@ -35,14 +35,14 @@ impl Deadlines {
                 index.remove(&entry)
             };
         }
-        if let Some(expires) = held.expires {
+        if let Some(expires) = entry.expires {
             set(if is_hidden { &mut self.hidden } else { &mut self.visible }, (expires, id), is_present);
         }
-        if is_hidden || held.is_tombstone() {
-            set(&mut self.retained, (held.retention.end(), id), is_present);
+        if is_hidden || entry.is_tombstone() {
+            set(&mut self.retained, (entry.retention.end(), id), is_present);
         }
-        if held.is_tombstone() && held.retention.ttl_ms > TOMBSTONE_LIFE_MS {
-            set(&mut self.unsynced, (held.retention.since, id), is_present);
+        if entry.is_tombstone() && entry.retention.ttl_ms > TOMBSTONE_LIFE_MS {
+            set(&mut self.unsynced, (entry.retention.since, id), is_present);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::node;
-use crate::{Ask, AskError, BlobHash, CellError, Config, Edit, Outcome, RecordKey};
+use crate::{BlobHash, CellError, Config, DhtError, RecordOp, Edit, Outcome, RecordKey};
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();
@@ -32,15 +32,15 @@ fn a_stop_lowers_the_majority_of_open_requests_but_no_explicit_quorum() {
     let mut world = World::of(2);
     world.put(1, "motto", "hello");
     world.hang(2);
-    let asks = [get("motto"), put("k", "v"), Ask::Get { key: cell("motto"), quorum: Some(2) }];
-    let requests = asks.map(|ask| world.ask(1, ask));
+    let asks = [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(2) }];
+    let requests = asks.map(|op| world.submit(1, op));
     world.run(ms(1_000));
     world.stop(2);
     world.run(ms(5_000));
     let [read, written, strict] = requests.map(|request| world.answered(request).unwrap());
     assert_eq!(values(&read), ["hello"]);
     assert!(matches!(written.result, Ok(Outcome::Stored { holders: 1, .. })), "{written:?}");
-    assert_eq!(strict.result, Err(AskError::Timeout { answered: 1, needed: 2 }));
+    assert_eq!(strict.result, Err(DhtError::Timeout { answered: 1, needed: 2 }));
 }
 
 #[test]
@@ -53,12 +53,12 @@ fn a_miss_names_the_offline_members() {
     let blob = RecordKey::Blob(BlobHash::of(b"photo"));
     let misses = [
         (get("ticket"), Ok(Outcome::Found(None))),
-        (Ask::Get { key: blob, quorum: None }, Ok(Outcome::Found(None))),
-        (Ask::Find { key: cell("ticket") }, Ok(Outcome::Traced)),
-        (edit("ticket", Edit::Delete), Err(AskError::Cell(CellError::NoSuchRecord))),
+        (RecordOp::Get { key: blob, quorum: None }, Ok(Outcome::Found(None))),
+        (RecordOp::Find { key: cell("ticket") }, Ok(Outcome::Traced)),
+        (edit("ticket", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
     ];
-    for (ask, result) in misses {
-        let (reply, _) = world.asked(2, ask);
+    for (op, result) in misses {
+        let (reply, _) = world.asked(2, op);
         assert_eq!((reply.result, reply.unasked), (result, vec![node(1)]));
     }
     world.restart(1);
@@ -78,7 +78,7 @@ fn a_miss_names_an_owner_that_did_not_answer() {
 fn a_leaving_member_hands_over_records_that_only_it_holds() {
     let mut world = World::of(1);
     let keys = put_many(&mut world, 1, 300);
-    world.asked(1, Ask::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
+    world.asked(1, RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
     world.set_leaving(1, true);
     world.run(ms(60_000));
     assert_eq!(world.dht(1).sole_copies(), 301, "no other member is online");
@@ -94,11 +94,11 @@ fn next_owners_keep_the_records_while_the_leaving_member_is_still_online() {
     let mut world = World::new(4, Config { owners: 1, ..Config::default() }, 1);
     let keys = put_many(&mut world, 1, 100);
     world.run(ms(120_000));
-    let held = world.dht(2).sole_copies();
-    assert!(held > 0);
+    let entry = world.dht(2).sole_copies();
+    assert!(entry > 0);
     hand_over(&mut world, 2);
     world.run(ms(300_000));
-    assert_eq!((world.dht(2).sole_copies(), world.disk(2).index.len()), (0, held), "it deletes nothing");
+    assert_eq!((world.dht(2).sole_copies(), world.disk(2).index.len()), (0, entry), "it deletes nothing");
     world.kill(2);
     assert!(keys.iter().all(|key| world.get(3, key) == [key.as_str()]));
 }

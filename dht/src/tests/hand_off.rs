@@ -93,10 +93,10 @@ fn republishing_many_records_takes_one_exchange_an_owner() {
     world.restart(2);
     world.run(ms(60_000));
     let offers = world.sent.get("offer").copied().unwrap_or_default();
-    let passed_on = world.sent.get("passed on").copied().unwrap_or_default();
+    let forwarded = world.sent.get("passed on").copied().unwrap_or_default();
     assert!(offers <= 2 * 2 * 3, "{:?}", world.sent);
     // While the third node was away, the other two owned all records.
-    assert!(passed_on <= 500, "{:?}", world.sent);
+    assert!(forwarded <= 500, "{:?}", world.sent);
     assert!(all_agree(&world, &keys(500)));
 }
 
@@ -111,7 +111,7 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
     world.restart(2);
     world.run(ms(5_000));
     assert!(!world.holders(&cell("k")).contains(&2), "its disk is full");
-    let at_work = |world: &World| [1, 3].map(|n| world.dht(n).handing_off());
+    let at_work = |world: &World| [1, 3].map(|n| world.dht(n).pending_hand_offs());
     assert_eq!(at_work(&world), [1, 1], "it is not forgotten");
     let offers = world.sent["offer"];
     world.run(ms(20_000));
@@ -130,13 +130,13 @@ fn a_refused_record_does_not_block_the_others() {
     let keys = keys(100);
     let expires = Some(NOW.plus_ms(hourly.as_millis() as u64));
     for (n, key) in keys.iter().enumerate() {
-        let ask = crate::Ask::Put {
+        let op = crate::RecordOp::Put {
             key: key.parse().unwrap(),
             edit: crate::Edit::Set(value(key)),
             expires: expires.filter(|_| n % 20 == 0),
             quorum: None,
         };
-        assert!(world.asked(1, ask).0.result.is_ok());
+        assert!(world.asked(1, op).0.result.is_ok());
     }
     // By its clock some of them have expired.
     world.restart(2);

@@ -2,14 +2,14 @@
 
 use super::world::*;
 use crate::testing::node;
-use crate::{Ask, AskError, BlobHash, CellError, Edit, Event, Outcome, RecordKey, Refusal, Verdict};
+use crate::{BlobHash, CellError, DhtError, RecordOp, Edit, Event, Outcome, RecordKey, Refusal, Verdict};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
-fn blob(bytes: &[u8]) -> Ask {
-    Ask::PutBlob { bytes: bytes.into(), expires: None, quorum: None }
+fn blob(bytes: &[u8]) -> RecordOp {
+    RecordOp::PutBlob { bytes: bytes.into(), expires: None, quorum: None }
 }
 
 /// A member that doesn't own the key, and the owners.
@@ -62,7 +62,7 @@ fn a_put_replaces_what_was_there_even_if_it_had_not_seen_it() {
 #[test]
 fn concurrent_puts_are_all_kept_until_one_has_seen_them() {
     let mut world = World::of(16);
-    let requests: Vec<_> = (1..=4).map(|n| world.ask(n, put("k", &format!("from {n}")))).collect();
+    let requests: Vec<_> = (1..=4).map(|n| world.submit(n, put("k", &format!("from {n}")))).collect();
     world.run(ms(1_000));
     for request in requests {
         assert!(world.answered(request).unwrap().result.is_ok());
@@ -77,7 +77,7 @@ fn concurrent_puts_are_all_kept_until_one_has_seen_them() {
 fn sets_grow_and_shrink_from_everywhere() {
     let mut world = World::of(16);
     let requests: Vec<_> =
-        (1..=6).map(|n| world.ask(n, edit("fruit", Edit::Add(value(&format!("fruit {n}")))))).collect();
+        (1..=6).map(|n| world.submit(n, edit("fruit", Edit::Add(value(&format!("fruit {n}")))))).collect();
     world.run(ms(500));
     assert!(requests.into_iter().all(|request| world.answered(request).unwrap().result.is_ok()));
     assert_eq!(world.get(7, "fruit").len(), 6);
@@ -87,7 +87,7 @@ fn sets_grow_and_shrink_from_everywhere() {
     assert_eq!(left.len(), 5);
     assert!(!left.contains(&"fruit 3".to_owned()));
     let (reply, _) = world.asked(8, edit("fruit", Edit::Remove(value("fruit 3"))));
-    assert_eq!(reply.result, Err(AskError::Cell(CellError::NoSuchElement)));
+    assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchElement)));
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn a_delete_is_visible_and_deleting_nothing_is_an_error() {
     assert!(world.asked(2, edit("k", Edit::Delete)).0.result.is_ok());
     assert_eq!(world.get(3, "k"), [""; 0]);
     let (reply, _) = world.asked(4, edit("k", Edit::Delete));
-    assert_eq!(reply.result, Err(AskError::Cell(CellError::NoSuchRecord)));
+    assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchRecord)));
     let (reply, _) = world.asked(4, edit("never", Edit::Delete));
-    assert_eq!(reply.result, Err(AskError::Cell(CellError::NoSuchRecord)));
+    assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchRecord)));
     world.put(5, "k", "again");
     assert_eq!(world.get(6, "k"), ["again"]);
 }
@@ -151,7 +151,7 @@ fn stand_ins_that_hold_nothing_do_not_outvote_owners_that_are_late() {
         for owner in all {
             world.hang(*owner);
         }
-        let request = world.ask(stranger, get("k"));
+        let request = world.submit(stranger, get("k"));
         world.run(ms(1_500));
         assert_eq!(world.answered(request), None, "no owner has answered yet");
         for owner in all {
@@ -170,18 +170,18 @@ fn a_blob_is_stored_and_read_despite_a_hung_holder() {
     let (stranger, owners) = outsider(&world, &key);
     assert!(world.asked(stranger, blob(&bytes)).0.result.is_ok());
     world.run(ms(200));
-    let ask = || Ask::Get { key: key.clone(), quorum: None };
-    let (reply, took) = world.asked(stranger, ask());
+    let op = || RecordOp::Get { key: key.clone(), quorum: None };
+    let (reply, took) = world.asked(stranger, op());
     assert_eq!(values(&reply), ["200000 bytes"]);
     assert_eq!(reply.trace.len(), 1, "one holder is enough: {:?}", reply.trace);
     assert!(took <= ROUND_TRIP + 2 * DISK, "{took:?}");
     for owner in &owners[..4] {
         world.hang(*owner);
     }
-    let (reply, took) = world.asked(stranger, ask());
+    let (reply, took) = world.asked(stranger, op());
     assert_eq!(values(&reply), ["200000 bytes"]);
     assert!(took < ms(1_000), "four of five hung: {took:?}");
-    let missing = Ask::Get { key: RecordKey::Blob(BlobHash::of(b"nothing")), quorum: None };
+    let missing = RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"nothing")), quorum: None };
     let (reply, _) = world.asked(owners[4], missing);
     assert!(reply.result.is_err() || values(&reply).is_empty());
 }
@@ -198,7 +198,7 @@ fn an_unreachable_member_is_asked_once_it_connects() {
     disk.blobs.insert(key.id(), vec![0; 1_000].into());
     world.link(3, 1, false);
     world.link(3, 2, false);
-    let request = world.ask(3, Ask::Get { key, quorum: None });
+    let request = world.submit(3, RecordOp::Get { key, quorum: None });
     world.run(ms(300));
     assert_eq!(world.answered(request), None);
     world.link(3, 2, true);
@@ -237,7 +237,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
     };
     // A read through the damaged owner detects it, and still succeeds.
     flip(&mut world, 2);
-    let (reply, _) = world.asked(2, Ask::Get { key: key.clone(), quorum: None });
+    let (reply, _) = world.asked(2, RecordOp::Get { key: key.clone(), quorum: None });
     assert_eq!(values(&reply), ["1000 bytes"]);
     world.run(ms(500));
     let told =
@@ -265,7 +265,7 @@ fn a_full_disk_refuses_and_the_others_take_it() {
         world.disk(n).full = true;
     }
     let (reply, _) = world.put(1, "other", "one");
-    assert!(matches!(reply.result, Err(AskError::Refused { why: Refusal::Disk(_) })), "{reply:?}");
+    assert!(matches!(reply.result, Err(DhtError::Refused { why: Refusal::Disk(_) })), "{reply:?}");
     // With free space, a repeated put is accepted, and the first record is handed over.
     for n in 1..=4 {
         world.disk(n).full = false;
@@ -278,14 +278,14 @@ fn a_full_disk_refuses_and_the_others_take_it() {
 #[test]
 fn bad_requests_do_nothing() {
     let mut world = World::of(3);
-    let quorum = |quorum| Ask::Get { key: cell("k"), quorum: Some(quorum) };
-    assert_eq!(world.asked(1, quorum(4)).0.result, Err(AskError::Quorum { asked: 4, owners: 3 }));
-    assert_eq!(world.asked(1, quorum(0)).0.result, Err(AskError::Quorum { asked: 0, owners: 3 }));
+    let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(quorum) };
+    assert_eq!(world.asked(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
+    assert_eq!(world.asked(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
     let (reply, _) = world.asked(1, blob(&vec![0; 300_000]));
-    assert!(matches!(reply.result, Err(AskError::Record(_))));
+    assert!(matches!(reply.result, Err(DhtError::Record(_))));
     world.put(1, "k", "register");
     let (reply, _) = world.asked(1, edit("k", Edit::Add(value("x"))));
-    assert!(matches!(reply.result, Err(AskError::Cell(CellError::WrongKind { .. }))), "{reply:?}");
+    assert!(matches!(reply.result, Err(DhtError::Cell(CellError::WrongKind { .. }))), "{reply:?}");
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn a_search_lists_the_holders() {
     let (stranger, owners) = outsider(&world, &cell("k"));
     world.put(stranger, "k", "hello");
     world.run(ms(100));
-    let (reply, took) = world.asked(stranger, Ask::Find { key: cell("k") });
+    let (reply, took) = world.asked(stranger, RecordOp::Find { key: cell("k") });
     assert_eq!(reply.result, Ok(Outcome::Traced));
     assert!(took <= ROUND_TRIP + DISK);
     let holders: Vec<_> =
@@ -303,13 +303,13 @@ fn a_search_lists_the_holders() {
     assert_eq!(reply.trace.iter().map(|a| a.rank).collect::<Vec<_>>(), (0..7).collect::<Vec<_>>());
     assert!(reply.trace.iter().all(|a| a.took.is_some_and(|took| took <= ROUND_TRIP)));
     // An owner that searches has its own answer at once, and still asks the others.
-    let (reply, _) = world.asked(owners[0], Ask::Find { key: cell("k") });
+    let (reply, _) = world.asked(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(reply.trace.len(), 7);
     assert_eq!(reply.trace.iter().filter(|a| a.verdict == Verdict::Holds).count(), owners.len());
     let (reply, _) = world.asked(stranger, edit("k", Edit::Delete));
     assert!(reply.result.is_ok(), "{reply:?}");
     world.run(ms(100));
-    let (reply, _) = world.asked(owners[0], Ask::Find { key: cell("k") });
+    let (reply, _) = world.asked(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(
         reply.trace.iter().filter(|a| a.verdict == Verdict::Deleted).count(),
         owners.len(),
@@ -324,7 +324,7 @@ fn a_search_waits_at_most_a_second_for_late_members() {
     world.put(stranger, "k", "hello");
     world.run(ms(100));
     world.hang(owners[2]);
-    let (reply, took) = world.asked(stranger, Ask::Find { key: cell("k") });
+    let (reply, took) = world.asked(stranger, RecordOp::Find { key: cell("k") });
     assert_eq!((reply.result, took), (Ok(Outcome::Traced), ms(1_000)));
     let late: Vec<_> = reply.trace.iter().filter(|a| a.verdict == Verdict::Late).map(|a| a.rank).collect();
     assert_eq!(late, [2]);

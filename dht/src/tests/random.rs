@@ -19,7 +19,7 @@ fn check(seed: u64) -> (usize, usize) {
         let key = format!("set/{}", world.draw(5));
         let alive: Vec<u8> = (1..=NODES).filter(|n| Some(*n) != dead && Some(*n) != hung).collect();
         let n = alive[world.draw(alive.len() as u64) as usize];
-        let request = world.ask(n, edit(&key, Edit::Add(value(&turn.to_string()))));
+        let request = world.submit(n, edit(&key, Edit::Add(value(&turn.to_string()))));
         open.insert(request, (key, turn));
         let pause = world.draw(200);
         world.run(ms(pause));
@@ -79,7 +79,7 @@ fn check(seed: u64) -> (usize, usize) {
     }
     for n in world.up() {
         assert_eq!(world.dht(n).open_requests(), 0, "seed {seed}: {n} has open requests");
-        assert_eq!(world.dht(n).handing_off(), 0, "seed {seed}: {n} still hands off");
+        assert_eq!(world.dht(n).pending_hand_offs(), 0, "seed {seed}: {n} still hands off");
     }
     (total, crashes)
 }

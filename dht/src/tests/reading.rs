@@ -8,9 +8,9 @@ use chinwag_base::{Core, Digest, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Sets a value that expires after that time.
-fn put_for(world: &World, key: &str, text: &str, life: u64) -> Ask {
+fn put_for(world: &World, key: &str, text: &str, life: u64) -> RecordOp {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + life));
-    Ask::Put { key: key.parse().unwrap(), edit: Edit::Set(value(text)), expires, quorum: None }
+    RecordOp::Put { key: key.parse().unwrap(), edit: Edit::Set(value(text)), expires, quorum: None }
 }
 
 #[test]
@@ -22,8 +22,8 @@ fn cycles_of_putting_and_removing_do_not_grow_the_context() {
         for step in (0..300).flat_map(cycle) {
             assert!(world.asked(1, edit("k", step)).0.result.is_ok());
         }
-        let held = world.disk(1).index.values().next().unwrap();
-        assert!(held.cell().unwrap().context().runs() < 5, "{:?}", held.cell().unwrap().context());
+        let entry = world.disk(1).index.values().next().unwrap();
+        assert!(entry.cell().unwrap().context().runs() < 5, "{:?}", entry.cell().unwrap().context());
     }
 }
 
@@ -33,8 +33,8 @@ fn a_short_lived_value_does_not_bring_back_what_it_replaced() {
     assert!(world.put(1, "k", "old").0.result.is_ok());
     world.run(ms(200));
     world.kill(5);
-    let ask = put_for(&world, "k", "new", 10_000);
-    assert!(world.asked(1, ask).0.result.is_ok());
+    let op = put_for(&world, "k", "new", 10_000);
+    assert!(world.asked(1, op).0.result.is_ok());
     assert_eq!(world.get(2, "k"), ["new"]);
     world.run(ms(20_000));
     assert_eq!(world.get(2, "k"), [""; 0], "it has ended");
@@ -68,8 +68,8 @@ fn outputs(dht: &mut Dht, input: Input) -> Vec<Output> {
     outputs
 }
 
-fn put_by(from: NodeId, question: u64, record: Record, passed_on: bool) -> Input {
-    Input::Message { from, message: Message::Put { question: Question(question), record, passed_on } }
+fn put_by(from: NodeId, rpc: u64, record: Record, forwarded: bool) -> Input {
+    Input::Message { from, message: Message::Put { rpc: RpcId(rpc), record, forwarded } }
 }
 
 #[test]
@@ -77,7 +77,10 @@ fn puts_of_one_key_while_the_disk_is_slow_are_bounded() {
     let mut dht = dht(true);
     let big = chinwag_base::Value::new(vec![7; 60_000].as_slice()).unwrap();
     let is_refused = |output: &Output| {
-        matches!(output, Output::Send { message: Message::Stored { verdict: Stored::Refused(_), .. }, .. })
+        matches!(
+            output,
+            Output::Send { message: Message::PutReply { result: PutResult::Refused(_), .. }, .. }
+        )
     };
     // Each put replaces the previous one: the cell stays small, and each waiter keeps its own change.
     let refused = (1..=10_000).any(|n| {
@@ -102,11 +105,11 @@ fn a_hand_off_from_a_reader_is_refused() {
 fn a_read_error_keeps_a_good_blob() {
     let mut dht = dht(true);
     let until = Moment::ZERO + ms(5_000);
-    let put = Ask::PutBlob { bytes: (*b"hello").into(), expires: None, quorum: None };
-    outputs(&mut dht, Input::Ask { request: RequestId(1), ask: put, until });
+    let put = RecordOp::PutBlob { bytes: (*b"hello").into(), expires: None, quorum: None };
+    outputs(&mut dht, Input::Request { request: RequestId(1), op: put, until });
     let key = RecordKey::Blob(BlobHash::of(b"hello"));
-    let get = Ask::Get { key: key.clone(), quorum: None };
-    let found = outputs(&mut dht, Input::Ask { request: RequestId(2), ask: get, until });
+    let get = RecordOp::Get { key: key.clone(), quorum: None };
+    let found = outputs(&mut dht, Input::Request { request: RequestId(2), op: get, until });
     let load = found.iter().find_map(|output| match output {
         Output::Load { load, .. } => Some(*load),
         _ => None,
@@ -137,13 +140,14 @@ fn one_hung_owner_makes_no_put_busy() {
         for n in 0..640_u32 {
             let mut bytes = vec![1_u8; 256 * 1024];
             bytes[..4].copy_from_slice(&n.to_be_bytes());
-            requests.push(world.ask(1, Ask::PutBlob { bytes: bytes.into(), expires: None, quorum: None }));
+            requests
+                .push(world.submit(1, RecordOp::PutBlob { bytes: bytes.into(), expires: None, quorum: None }));
             if n % 32 == 31 {
                 world.run(ms(100));
             }
         }
         world.run(ms(6_000));
-        let is_busy = |reply: Reply| matches!(reply.result, Err(AskError::Busy { .. }));
+        let is_busy = |reply: Reply| matches!(reply.result, Err(DhtError::Busy { .. }));
         assert!(!requests.into_iter().any(|request| is_busy(world.answered(request).unwrap())), "{hung}");
         assert_eq!(world.dht(1).open_requests(), 0);
     }
@@ -157,8 +161,8 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_read() {
         assert!(world.asked(1, edit("k", Edit::Add(element(n)))).0.result.is_ok(), "{n}");
     }
     world.run(ms(1_000));
-    let one = world.ask(1, edit("k", Edit::Add(element(1001))));
-    let two = world.ask(2, edit("k", Edit::Add(element(1002))));
+    let one = world.submit(1, edit("k", Edit::Add(element(1001))));
+    let two = world.submit(2, edit("k", Edit::Add(element(1002))));
     world.run(ms(6_000));
     let (one, two) = (world.answered(one).unwrap(), world.answered(two).unwrap());
     world.run(ms(300_000));
@@ -192,21 +196,21 @@ impl Owners {
             for output in std::iter::from_fn(|| self.dht.poll_output()) {
                 match output {
                     Output::Persist { batch, changes } => {
-                        self.has_dropped |= changes.iter().any(|(_, change)| *change == Change::Drop);
+                        self.has_dropped |= changes.iter().any(|(_, change)| *change == Change::Delete);
                         inputs.push_back(Input::Persisted { batch });
                     }
-                    Output::Send { to: from, message: Message::Offer { question, records, .. } } => {
+                    Output::Send { to: from, message: Message::Offer { rpc, records, .. } } => {
                         let has_it = records.0[0].1 == self.digests[usize::from(self.changed[&from])];
                         let positions = if has_it { vec![] } else { vec![0] };
-                        let answer = Input::Message { from, message: Message::Lack { question, positions } };
+                        let answer = Input::Message { from, message: Message::Missing { rpc, positions } };
                         match &mut self.delayed {
                             Some(delayed) => delayed.push(answer),
                             None => inputs.push_back(answer),
                         }
                     }
-                    Output::Send { to: from, message: Message::Put { question, .. } } => {
+                    Output::Send { to: from, message: Message::Put { rpc, .. } } => {
                         self.changed.insert(from, true);
-                        let message = Message::Stored { question, verdict: Stored::Alone };
+                        let message = Message::PutReply { rpc, result: PutResult::Durable };
                         inputs.push_back(Input::Message { from, message });
                     }
                     _ => {}
@@ -226,7 +230,7 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
     let mut after = before.clone();
     after.join(&change).unwrap();
     let record = |cell: &Cell| Record::cell(name.parse().unwrap(), cell.clone(), NOW);
-    let digest = |cell| Held::of(record(cell).validate(NOW).unwrap()).0.digest();
+    let digest = |cell| IndexEntry::of(record(cell).validate(NOW).unwrap()).0.digest();
     let mut owners = Owners {
         dht: dht(true),
         digests: [digest(&before), digest(&after)],
@@ -263,8 +267,8 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
 #[test]
 fn a_value_that_ends_while_it_is_read_is_absent() {
     let mut world = World::of(3);
-    let ask = put_for(&world, "k", "x", 10_000);
-    assert!(world.asked(1, ask).0.result.is_ok());
+    let op = put_for(&world, "k", "x", 10_000);
+    assert!(world.asked(1, op).0.result.is_ok());
     world.run(ms(9_000));
     world.set_ahead(3, 2_000);
     let (reply, _) = world.asked(3, get("k"));

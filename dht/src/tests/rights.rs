@@ -48,10 +48,10 @@ fn record(cell: Cell) -> Record {
 
 /// The values of the key after member `from` has handed this cell over.
 fn held_after(dht: &mut Dht, from: u8, cell: Cell) -> BTreeSet<String> {
-    let message = Message::Put { question: Question(1), record: record(cell), passed_on: true };
+    let message = Message::Put { rpc: RpcId(1), record: record(cell), forwarded: true };
     outputs(dht, Input::Message { from: node(from), message });
-    let held = dht.store().get(&RecordKey::Cell("k".parse().unwrap()).id(), NOW);
-    held.and_then(|held| held.cell()).map(values).unwrap_or_default()
+    let entry = dht.store().get(&RecordKey::Cell("k".parse().unwrap()).id(), NOW);
+    entry.and_then(|entry| entry.cell()).map(values).unwrap_or_default()
 }
 
 fn values(cell: &Cell) -> BTreeSet<String> {
@@ -99,15 +99,15 @@ fn an_answer_with_a_readers_removal_hides_nothing() {
     let mut dht = owner();
     let value = put(2, 1, "by a member");
     held_after(&mut dht, 2, value.clone());
-    let ask = Ask::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: Some(2) };
+    let op = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: Some(2) };
     let until = Moment::ZERO + Duration::from_secs(5);
-    let asked = outputs(&mut dht, Input::Ask { request: RequestId(1), ask, until });
-    let question = asked.iter().find_map(|output| match output {
-        Output::Send { message: Message::Get { question, .. }, .. } => Some(*question),
+    let asked = outputs(&mut dht, Input::Request { request: RequestId(1), op, until });
+    let rpc = asked.iter().find_map(|output| match output {
+        Output::Send { message: Message::Get { rpc, .. }, .. } => Some(*rpc),
         _ => None,
     });
-    let found = Found::Record(record(change(&value, &Edit::Delete, 3, 2)));
-    let message = Message::Got { question: question.unwrap(), found };
+    let found = GetResult::Record(record(change(&value, &Edit::Delete, 3, 2)));
+    let message = Message::GetReply { rpc: rpc.unwrap(), result: found };
     let answered = outputs(&mut dht, Input::Message { from: node(2), message });
     let reply = answered.iter().find_map(|output| match output {
         Output::Reply { reply, .. } => Some(reply),

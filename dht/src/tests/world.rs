@@ -2,7 +2,9 @@
 
 use crate::testing::{HERE, NOW, node, signer};
 use crate::{Ages, Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
-use crate::{Ask, BatchId, Change, Config, Dht, Edit, Event, Held, Id, Input, Member, Outcome, Output};
+use crate::{
+    BatchId, Change, Config, Dht, RecordOp, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output,
+};
 use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{Read, Verifier};
 use chinwag_world::Hosts;
@@ -24,7 +26,7 @@ pub(super) const fn ms(ms: u64) -> Duration {
 /// The content of a disk.
 #[derive(Default, Clone)]
 pub(super) struct Disk {
-    pub(super) index: BTreeMap<Id, Held>,
+    pub(super) index: BTreeMap<Id, IndexEntry>,
     pub(super) blobs: BTreeMap<Id, Arc<[u8]>>,
     pub(super) full: bool,
     ages: Ages,
@@ -187,11 +189,11 @@ impl World {
     }
 
     /// Sends a request to node `n`, with a time limit of five seconds.
-    pub(super) fn ask(&mut self, n: u8, ask: Ask) -> RequestId {
+    pub(super) fn submit(&mut self, n: u8, op: RecordOp) -> RequestId {
         self.requests += 1;
         let request = RequestId(self.requests);
         let until = self.now() + ms(5_000);
-        self.handle(host(n), Input::Ask { request, ask, until });
+        self.handle(host(n), Input::Request { request, op, until });
         request
     }
 
@@ -200,8 +202,8 @@ impl World {
     }
 
     /// Sends a request and waits. Returns the reply and its duration.
-    pub(super) fn asked(&mut self, n: u8, ask: Ask) -> (Reply, Duration) {
-        let request = self.ask(n, ask);
+    pub(super) fn asked(&mut self, n: u8, op: RecordOp) -> (Reply, Duration) {
+        let request = self.submit(n, op);
         let took = self.run_until(ms(6_000), "a reply", |world| world.replies.contains_key(&request));
         (self.replies.remove(&request).unwrap().1, took)
     }
@@ -254,8 +256,8 @@ impl chinwag_world::World for World {
                 assert!(bytes.len() <= chinwag_base::limits::BULK_FRAME_BYTES_MAX, "{}", bytes.len());
                 let decoded: Message = chinwag_base::codec::decode::<1_048_576, _>(&bytes).unwrap();
                 assert_eq!(decoded, message);
-                let is_genuine = |record: &Record| record.is_genuine(&self.verifier, HERE);
-                assert!(message.record().is_none_or(is_genuine), "unsigned: {message:?}");
+                let verify = |record: &Record| record.verify(&self.verifier, HERE);
+                assert!(message.record().is_none_or(verify), "unsigned: {message:?}");
                 *self.sent.entry(kind(&message)).or_default() += 1;
                 let to = self.hosts.host_of(&to).unwrap();
                 if !self.hosts.rng().random_bool(self.loss) {
@@ -269,7 +271,7 @@ impl chinwag_world::World for World {
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert(request, (now, reply)).is_none(), "answered twice");
             }
-            Output::Reach { .. } => {}
+            Output::Connect { .. } => {}
             Output::Event(event) => self.events.push((host as u8 + 1, event)),
         }
     }
@@ -284,13 +286,13 @@ impl chinwag_world::World for World {
             Happening::Persisted(batch, changes) => {
                 for (id, change) in changes {
                     match change {
-                        Change::Keep { held, blob } => {
-                            let is_blob = matches!(held.body, Body::Blob { .. });
-                            disk.index.insert(id, (*held).clone());
+                        Change::Write { entry, blob } => {
+                            let is_blob = matches!(entry.body, Body::Blob { .. });
+                            disk.index.insert(id, (*entry).clone());
                             disk.blobs.extend(blob.map(|bytes| (id, bytes)));
                             assert!(!is_blob || disk.blobs.contains_key(&id), "a blob without bytes");
                         }
-                        Change::Drop => {
+                        Change::Delete => {
                             disk.index.remove(&id);
                             disk.blobs.remove(&id);
                         }
@@ -314,16 +316,16 @@ pub(super) fn value(text: &str) -> Value {
     Value::new(text.as_bytes()).unwrap()
 }
 
-pub(super) fn edit(key: &str, edit: Edit) -> Ask {
-    Ask::Put { key: key.parse().unwrap(), edit, expires: None, quorum: None }
+pub(super) fn edit(key: &str, edit: Edit) -> RecordOp {
+    RecordOp::Put { key: key.parse().unwrap(), edit, expires: None, quorum: None }
 }
 
-pub(super) fn put(key: &str, text: &str) -> Ask {
+pub(super) fn put(key: &str, text: &str) -> RecordOp {
     edit(key, Edit::Set(value(text)))
 }
 
-pub(super) fn get(key: &str) -> Ask {
-    Ask::Get { key: cell(key), quorum: None }
+pub(super) fn get(key: &str) -> RecordOp {
+    RecordOp::Get { key: cell(key), quorum: None }
 }
 
 pub(super) fn values(reply: &Reply) -> Vec<String> {
@@ -344,13 +346,13 @@ pub(super) fn values(reply: &Reply) -> Vec<String> {
 
 fn kind(message: &Message) -> &'static str {
     match message {
-        Message::Put { passed_on: false, .. } => "put",
+        Message::Put { forwarded: false, .. } => "put",
         Message::Put { .. } => "passed on",
-        Message::Stored { .. } => "stored",
+        Message::PutReply { .. } => "stored",
         Message::Get { .. } => "get",
-        Message::Got { .. } => "got",
+        Message::GetReply { .. } => "got",
         Message::Compare { .. } => "compare",
         Message::Offer { .. } => "offer",
-        Message::Lack { .. } => "lack",
+        Message::Missing { .. } => "lack",
     }
 }

@@ -78,7 +78,7 @@ impl World {
         self.node(at).gossip().replica().get(&key.parse().unwrap())
     }
 
-    /// Claims `clock`, reports that its log is cut, and sends these cells as the whole state. Question numbers are guessed.
+    /// Claims `clock`, reports that its log is cut, and sends these cells as the whole state. RpcId numbers are guessed.
     fn send_false_state(
         &mut self,
         to: NodeId,
@@ -256,7 +256,7 @@ fn a_fork_ends_when_its_author_is_evicted_and_the_key_is_written_again() {
 
 #[test]
 fn a_member_cannot_use_up_another_members_dht_quota() {
-    use chinwag_dht::{Ask, Edit, Question};
+    use chinwag_dht::{RecordOp, Edit, RpcId};
     let mut world = World::new();
     let a = world.join_with(1, Role::Admin, |mut config, me, now| {
         config.dht.limits.publisher_records_max = 20;
@@ -264,13 +264,13 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
     });
     let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
     let put =
-        |key: &str| Ask::Put { key: key.parse().unwrap(), edit: edit.clone(), expires: None, quorum: None };
+        |key: &str| RecordOp::Put { key: key.parse().unwrap(), edit: edit.clone(), expires: None, quorum: None };
     assert!(world.ask(a, put("before")).result.is_ok(), "control");
     let liar = hostile();
     world.admit(a, liar, Role::Member);
     for n in 0..20 {
         let record = chinwag_dht::Record::blob([n], a, WALL).until(None, WALL);
-        let message = chinwag_dht::Message::Put { question: Question(n.into()), record, passed_on: true };
+        let message = chinwag_dht::Message::Put { rpc: RpcId(n.into()), record, forwarded: true };
         world.give(
             a,
             Input::Frame { from: liar, lane: Lane::Bulk, bytes: wire::encode(&wire::Frame::Dht(message)) },

@@ -3,7 +3,7 @@
 use super::*;
 use chinwag_base::{Key, ReplicaId, Value};
 use chinwag_crdt::Hlc;
-use chinwag_dht::{Ask, Cell, Edit, Found, Message, Outcome, Question, Record, RecordKey, Stored};
+use chinwag_dht::{Cell, RecordOp, Edit, GetResult, Message, Outcome, PutResult, Record, RecordKey, RpcId};
 
 fn key() -> Key {
     "k".parse().unwrap()
@@ -30,7 +30,7 @@ impl World {
 
     /// The cell `k` as read through a node.
     fn read_cell(&mut self, id: NodeId) -> Option<Cell> {
-        let reply = self.ask(id, Ask::Get { key: RecordKey::Cell(key()), quorum: None });
+        let reply = self.ask(id, RecordOp::Get { key: RecordKey::Cell(key()), quorum: None });
         let Ok(Outcome::Found(found)) = reply.result else { panic!("{reply:?}") };
         found.and_then(|record| record.content.cell().cloned())
     }
@@ -39,7 +39,7 @@ impl World {
 #[test]
 fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing() {
     let (mut world, a, b) = pair();
-    let put = Ask::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
+    let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
     assert!(world.ask(a, put).result.is_ok());
     let held = world.read_cell(a).unwrap();
     let dot = |node| Dot::new(ReplicaId { node, generation: Generation::new(1) }, 99);
@@ -56,13 +56,13 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
         signed(plan(&Edit::Delete, b), "other", overlay),
         signed(plan(&Edit::Delete, b), "k", OverlayId::from_bytes([7; 16])),
     ];
-    let question = Question(1);
+    let rpc = RpcId(1);
     for cell in forged {
         let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
         for message in [
-            Message::Put { question, record: record.clone(), passed_on: true },
-            Message::Got { question, found: Found::Record(record.clone()) },
-            Message::Stored { question, verdict: Stored::Merged(record.clone()) },
+            Message::Put { rpc, record: record.clone(), forwarded: true },
+            Message::GetReply { rpc, result: GetResult::Record(record.clone()) },
+            Message::PutReply { rpc, result: PutResult::Merged(record.clone()) },
         ] {
             let before = world.refused_signatures();
             // One connection may send few such frames.
@@ -77,7 +77,7 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
     // With its signature, a member may write, and is the author of what it has written.
     let cell = signed(plan(&write("by b"), a), "k", overlay);
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
-    world.send_record(a, b, Message::Put { question, record, passed_on: true });
+    world.send_record(a, b, Message::Put { rpc, record, forwarded: true });
     world.run(Duration::from_secs(5));
     assert_eq!(world.read_cell(a).unwrap().author(&dot(a)), Some(b));
 }
@@ -90,7 +90,7 @@ fn a_node_signs_its_records_once_it_has_an_overlay() {
     let mut cell = Cell::new().plan(&write("x"), Dot::new(replica, 1), Hlc::ZERO, None).unwrap();
     assert!(!cell.sign(&key(), &Signer::new(alone.clone(), OverlayId::of_root(&alone.id()))));
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
-    let held = chinwag_dht::Held::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
+    let held = chinwag_dht::IndexEntry::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
     let mut world = World::new();
     let recovered = Recovered { records: vec![held], ..Recovered::default() };
     let (a, b) = (world.join_as(1, Role::Member, recovered), world.join(2));

@@ -4,7 +4,7 @@
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
 use chinwag_crdt::{Dot, Hlc};
 use chinwag_dht::Input as Dht;
-use chinwag_dht::{Cell, Edit, Held, Record, RecordKey};
+use chinwag_dht::{Cell, Edit, IndexEntry, Record, RecordKey};
 use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
 use chinwag_fuzz::script::{self, START, Step};
 use chinwag_gossip::Input as Gossip;
@@ -202,18 +202,18 @@ impl Scene {
     }
 
     fn others_ask(&mut self) {
-        use chinwag_dht::Ask;
+        use chinwag_dht::RecordOp;
         let until = self.now + Duration::from_secs(2);
         let key = || "r3".parse().expect("a key");
         let asks = [
-            Ask::Put { key: key(), edit: Edit::Set(value("theirs")), expires: None, quorum: Some(3) },
-            Ask::PutBlob { bytes: b"a blob"[..].into(), expires: None, quorum: Some(2) },
-            Ask::Get { key: RecordKey::Cell(key()), quorum: Some(3) },
-            Ask::Find { key: RecordKey::Cell(key()) },
+            RecordOp::Put { key: key(), edit: Edit::Set(value("theirs")), expires: None, quorum: Some(3) },
+            RecordOp::PutBlob { bytes: b"a blob"[..].into(), expires: None, quorum: Some(2) },
+            RecordOp::Get { key: RecordKey::Cell(key()), quorum: Some(3) },
+            RecordOp::Find { key: RecordKey::Cell(key()) },
         ];
         for (n, ask) in asks.into_iter().enumerate() {
             let request = RequestId(n as u64 + 1);
-            self.handle(samples::id(OTHERS[0]), Dht::Ask { request, ask, until });
+            self.handle(samples::id(OTHERS[0]), Dht::Request { request, op: ask, until });
             self.run(30);
         }
     }
@@ -388,8 +388,8 @@ fn some_records() -> Vec<Record> {
     cells.chain([Record::blob(*b"a blob's bytes", samples::id(2), NOW)]).collect()
 }
 
-fn held(record: Record) -> Held {
-    Held::of(record.validate(NOW).expect("a sample is valid")).0
+fn held(record: Record) -> IndexEntry {
+    IndexEntry::of(record.validate(NOW).expect("a sample is valid")).0
 }
 
 fn records() {
@@ -397,9 +397,9 @@ fn records() {
         choose("records", &format!("key-{n}"), 0, &record.key.to_bytes());
         choose("records", &format!("record-{n}"), 3, &codec::encode(&record));
         let put = chinwag_dht::Message::Put {
-            question: chinwag_dht::Question(7),
+            rpc: chinwag_dht::RpcId(7),
             record: record.clone(),
-            passed_on: n % 2 == 0,
+            forwarded: n % 2 == 0,
         };
         choose("records", &format!("message-{n}"), 5, &codec::encode(&put));
         choose("records", &format!("held-{n}"), 4, &codec::encode(&held(record)));

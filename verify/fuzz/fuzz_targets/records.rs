@@ -4,7 +4,7 @@
 #![no_main]
 
 use chinwag_base::codec;
-use chinwag_dht::{Cell, Context, Held, Message, Record, RecordKey};
+use chinwag_dht::{Cell, CausalContext, IndexEntry, Message, Record, RecordKey};
 use chinwag_fuzz::{assert_tame, decoded_tightly, samples};
 use libfuzzer_sys::fuzz_target;
 
@@ -19,7 +19,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         1 => {
-            if let Some(context) = decoded_tightly::<LIMIT, Context>(bytes) {
+            if let Some(context) = decoded_tightly::<LIMIT, CausalContext>(bytes) {
                 let mut joined = context.clone();
                 joined.join(&context);
                 assert_eq!(joined, context);
@@ -33,7 +33,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         4 => {
-            if let Some(held) = decoded_tightly::<LIMIT, Held>(bytes) {
+            if let Some(held) = decoded_tightly::<LIMIT, IndexEntry>(bytes) {
                 let _ = (held.digest(), held.memory_bytes(), held.blob_bytes(), held.to_record(None));
                 let mut joined = held.clone();
                 if joined.join(&held).is_ok() {
@@ -53,7 +53,7 @@ fn validate(record: Record) {
             let bytes = codec::encode(&*valid);
             let again: Record = codec::decode::<LIMIT, _>(&bytes).expect("a valid record decodes");
             assert_eq!(again.validate(samples::NOW).as_ref(), Ok(&valid), "what is valid stays so");
-            let (held, blob) = Held::of(valid.clone());
+            let (held, blob) = IndexEntry::of(valid.clone());
             assert_eq!(held.to_record(blob), Some(valid.into_record()));
         }
     }

@@ -5,7 +5,7 @@
 
 use chinwag_base::codec;
 use chinwag_daemon::fuzzing;
-use chinwag_dht::Held;
+use chinwag_dht::IndexEntry;
 use chinwag_fuzz::{alloc, assert_allocation, text};
 use libfuzzer_sys::fuzz_target;
 

@@ -11,7 +11,7 @@ use crate::samples::{self, ME, PEERS};
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Kind, Op, Term, Verifier};
 use chinwag_dht::Input as Dht;
-use chinwag_dht::{Ask, Edit, RecordKey};
+use chinwag_dht::{RecordOp, Edit, RecordKey};
 use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Wait;
 use chinwag_membership::Input as Membership;
@@ -355,19 +355,19 @@ impl World {
         let value = samples::value(&format!("v{}", what / 8));
         let quorum = (quorum != 0).then_some(usize::from(quorum % 8));
         let named = key.clone();
-        let put = |edit| Ask::Put { key: named, edit, expires: None, quorum };
+        let put = |edit| RecordOp::Put { key: named, edit, expires: None, quorum };
         let ask = match what % 8 {
             0 => put(Edit::Set(value)),
             1 => put(Edit::Add(value)),
             2 => put(Edit::Remove(value)),
             3 => put(Edit::Delete),
-            4 => Ask::PutBlob { bytes: Arc::from(value.as_bytes()), expires: None, quorum },
-            5 => Ask::Get { key: RecordKey::Cell(key), quorum },
-            6 => Ask::Find { key: RecordKey::Cell(key) },
-            _ => Ask::Get { key: RecordKey::Blob(chinwag_dht::BlobHash::of(value.as_bytes())), quorum },
+            4 => RecordOp::PutBlob { bytes: Arc::from(value.as_bytes()), expires: None, quorum },
+            5 => RecordOp::Get { key: RecordKey::Cell(key), quorum },
+            6 => RecordOp::Find { key: RecordKey::Cell(key) },
+            _ => RecordOp::Get { key: RecordKey::Blob(chinwag_dht::BlobHash::of(value.as_bytes())), quorum },
         };
         let request = RequestId(self.request());
-        self.handle(Dht::Ask { request, ask, until: self.now + Duration::from_secs(2) });
+        self.handle(Dht::Request { request, op: ask, until: self.now + Duration::from_secs(2) });
     }
 
     fn request(&mut self) -> u64 {
@@ -418,11 +418,11 @@ impl World {
                 if self.disk != Disk::Broken {
                     for (id, change) in changes {
                         match change {
-                            chinwag_dht::Change::Keep { blob: Some(blob), .. } => {
+                            chinwag_dht::Change::Write { blob: Some(blob), .. } => {
                                 self.blobs.insert(id, blob);
                             }
-                            chinwag_dht::Change::Keep { .. } => {}
-                            chinwag_dht::Change::Drop => drop(self.blobs.remove(&id)),
+                            chinwag_dht::Change::Write { .. } => {}
+                            chinwag_dht::Change::Delete => drop(self.blobs.remove(&id)),
                         }
                     }
                 }

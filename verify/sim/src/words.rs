@@ -126,12 +126,12 @@ fn of_frame(world: &World, frame: &Frame) -> String {
         },
         Frame::Dht(message) => match message {
             Dht::Put { .. } => "record put",
-            Dht::Stored { .. } => "record stored",
+            Dht::PutReply { .. } => "record stored",
             Dht::Get { .. } => "record get",
-            Dht::Got { .. } => "record got",
+            Dht::GetReply { .. } => "record got",
             Dht::Compare { .. } => "records compare",
             Dht::Offer { .. } => "records offer",
-            Dht::Lack { .. } => "records lack",
+            Dht::Missing { .. } => "records lack",
         }
         .to_owned(),
     }

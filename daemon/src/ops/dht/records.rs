@@ -8,7 +8,7 @@ use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failur
 use chinwag_base::WallTime;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_crdt::Read;
-use chinwag_dht::{Body, Held, Id, RecordKey};
+use chinwag_dht::{Body, Id, IndexEntry, RecordKey};
 use chinwag_node::Node;
 
 /// Returns one page of the local records, in the order of their ids.
@@ -39,7 +39,7 @@ fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit
     page
 }
 
-fn to_row(entry: &Held, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
+fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
     let (kind, bytes) = match &entry.body {
         Body::Blob { len } => (DhtKind::Blob, *len as usize),
         Body::Cell(cell) => {

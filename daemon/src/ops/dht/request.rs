@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use crate::events::Reporter;
 use chinwag_api::{DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::NodeId;
-use chinwag_dht::{Ask, AskError, Asked, CellError, Outcome, RecordError, RecordKey, Refusal, Verdict};
+use chinwag_dht::{Attempt, CellError, DhtError, RecordOp, Outcome, RecordError, RecordKey, Refusal, Verdict};
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -26,13 +26,13 @@ pub(super) struct OwnerReplies {
 /// Sends `ask` to the owners of `key`, and waits for a quorum or the timeout.
 pub(super) async fn ask_owners(
     engine: &Engine,
-    ask: Ask,
+    ask: RecordOp,
     key: RecordKey,
     timeout_ms: Option<u64>,
 ) -> Result<OwnerReplies, Failure> {
     let started = clock::now();
     let until = started + timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
-    let input = move |request| chinwag_dht::Input::Ask { request, ask, until };
+    let input = move |request| chinwag_dht::Input::Request { request, op: ask, until };
     let Reply::Dht(reply) = engine.call(input).await? else { unreachable!("the DHT has one reply") };
     let took_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
     let replies = engine.query(move |node, reporter, _| {
@@ -119,14 +119,14 @@ fn trace_entry(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtTraceEnt
     }
 }
 
-fn ask_failure(error: AskError, key: &RecordKey) -> Failure {
+fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
     let message = error.to_string();
     match error {
-        AskError::Busy { .. } => Failure::new(Kind::Busy, message).hint("try again in a moment"),
-        AskError::Reader => Failure::new(Kind::ReadOnly, message),
-        AskError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
-        AskError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
-        AskError::Refused { why } => {
+        DhtError::Busy { .. } => Failure::new(Kind::Busy, message).hint("try again in a moment"),
+        DhtError::Reader => Failure::new(Kind::ReadOnly, message),
+        DhtError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
+        DhtError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
+        DhtError::Refused { why } => {
             let kind = match why {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
                 Refusal::Disk(_) => Kind::Storage,
@@ -138,14 +138,14 @@ fn ask_failure(error: AskError, key: &RecordKey) -> Failure {
             };
             Failure::new(kind, message)
         }
-        AskError::Record(RecordError::TooLarge { .. }) => Failure::new(Kind::TooLarge, message),
-        AskError::Record(_) => Failure::new(Kind::BadRequest, message),
-        AskError::Cell(CellError::WrongKind { .. }) => {
+        DhtError::Record(RecordError::TooLarge { .. }) => Failure::new(Kind::TooLarge, message),
+        DhtError::Record(_) => Failure::new(Kind::BadRequest, message),
+        DhtError::Cell(CellError::WrongKind { .. }) => {
             Failure::new(Kind::WrongKind, message).hint(format!("chinwag dht get {}", record_name(key)))
         }
-        AskError::Cell(CellError::NoSuchRecord) => no_such_record(key),
-        AskError::Cell(CellError::NoSuchElement) => Failure::new(Kind::NoSuchElement, message),
-        AskError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
+        DhtError::Cell(CellError::NoSuchRecord) => no_such_record(key),
+        DhtError::Cell(CellError::NoSuchElement) => Failure::new(Kind::NoSuchElement, message),
+        DhtError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
             Failure::new(Kind::TooLarge, message)
         }
     }
@@ -164,13 +164,13 @@ mod tests {
     #[test]
     fn an_owners_refusal_maps_to_the_matching_error_kind() {
         let key = RecordKey::Cell("a".parse().unwrap());
-        let kind = |why| ask_failure(AskError::Refused { why }, &key).kind;
+        let kind = |why| ask_failure(DhtError::Refused { why }, &key).kind;
         for why in ["this owner holds at most 10 records", "the record has expired 5 ms ago"] {
             assert_eq!(kind(Refusal::Record(Text::new(why))), Kind::Refused);
         }
         assert_eq!(kind(Refusal::Disk(Text::new("no space"))), Kind::Storage);
         assert_eq!(kind(Refusal::Publisher), Kind::Permission);
-        let large = AskError::Record(RecordError::TooLarge { len: RECORD_BYTES_MAX + 1 });
+        let large = DhtError::Record(RecordError::TooLarge { len: RECORD_BYTES_MAX + 1 });
         assert_eq!(ask_failure(large, &key).kind, Kind::TooLarge);
     }
 }

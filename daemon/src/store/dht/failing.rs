@@ -105,7 +105,7 @@ fn living(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
     let record = Record::blob(bytes.to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
     let (held, blob) = Held::of(record.validate(clock::wall()).unwrap());
     let key = held.key.clone();
-    (key.clone(), (key.id(), Change::Keep { held: Arc::new(held), blob }))
+    (key.clone(), (key.id(), Change::Write { entry: Arc::new(held), blob }))
 }
 
 #[tokio::test]

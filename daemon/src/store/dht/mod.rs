@@ -3,7 +3,7 @@
 //! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | `format`: version of all of this; `commits`: how many there were |
-//! | `index` | a record's place | its row: a [`Held`], in the form of [`crate::store::state::rows`] |
+//! | `index` | a record's place | its row: a [`IndexEntry`], in the form of [`crate::store::state::rows`] |
 //! | `blobs` | a blob's place | its bytes |
 //! | `quarantine` | a place | an index row that was damaged, as it was found |
 //!
@@ -28,7 +28,7 @@ use crate::store::state::BadRow;
 use crate::store::state::database::{META, guarded, open_database, unreadable};
 use crate::store::state::rows::Row;
 use chinwag_api::Failure;
-use chinwag_dht::{Held, Id};
+use chinwag_dht::{Id, IndexEntry};
 use redb::{Database, ReadableTable, TableDefinition};
 use shared::{Opener, Shared};
 use std::path::Path;
@@ -50,7 +50,7 @@ pub(crate) struct Opened {
     /// The database, to be handed to [`RecordStorage::start`].
     pub(crate) store: RecordStore,
     /// The index.
-    pub(crate) records: Vec<Held>,
+    pub(crate) records: Vec<IndexEntry>,
     /// Index rows that were not believed. They are in the quarantine now.
     pub(crate) bad_rows: Vec<BadRow>,
 }
@@ -81,7 +81,11 @@ fn opener(path: &Path) -> Opener {
 }
 
 /// One transaction: tables that are there, the index read, and every bad row moved to the quarantine.
-fn begin(db: &Database, records: &mut Vec<Held>, bad_rows: &mut Vec<BadRow>) -> Result<u64, redb::Error> {
+fn begin(
+    db: &Database,
+    records: &mut Vec<IndexEntry>,
+    bad_rows: &mut Vec<BadRow>,
+) -> Result<u64, redb::Error> {
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
     let commits = {
@@ -110,8 +114,8 @@ fn begin(db: &Database, records: &mut Vec<Held>, bad_rows: &mut Vec<BadRow>) -> 
     Ok(commits)
 }
 
-pub(crate) fn read_row(place: &[u8], row: &[u8]) -> Result<Held, String> {
-    let held = Held::from_row(row)?;
+pub(crate) fn read_row(place: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
+    let held = IndexEntry::from_row(row)?;
     if held.key.id().as_bytes() != place {
         return Err("the row is in another record's place".into());
     }
@@ -119,7 +123,7 @@ pub(crate) fn read_row(place: &[u8], row: &[u8]) -> Result<Held, String> {
 }
 
 /// A record as it is kept: its row, and a blob's bytes.
-pub(crate) type Kept = (Held, Option<Arc<[u8]>>);
+pub(crate) type Kept = (IndexEntry, Option<Arc<[u8]>>);
 
 /// A reader of records: cheap to copy, for any thread. It waits for the disk, so it is not for the driver's task.
 #[derive(Debug, Clone)]

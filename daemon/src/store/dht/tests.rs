@@ -13,7 +13,7 @@ const ADA: NodeId = NodeId::from_bytes([1; 32]);
 
 fn keep(record: Record) -> (Id, Change) {
     let (held, blob) = Held::of(record.validate(NOW).unwrap());
-    (held.key.id(), Change::Keep { held: Arc::new(held), blob })
+    (held.key.id(), Change::Write { entry: Arc::new(held), blob })
 }
 
 pub(super) fn blob_of(bytes: &[u8]) -> (Id, Change) {
@@ -77,7 +77,7 @@ async fn what_was_persisted_is_there_again_and_what_was_dropped_is_not() {
     let (held, blob) = reader.get(&hello.0).unwrap().unwrap();
     assert_eq!((held.key.id(), blob.as_deref()), (hello.0, Some(&b"hello"[..])));
     assert_eq!(reader.get(&name.0).unwrap().unwrap().1, None);
-    running.commit(vec![(letter.0, Change::Drop)]).await;
+    running.commit(vec![(letter.0, Change::Delete)]).await;
     assert_eq!(running.load(letter.0).await, Ok(None));
     assert_eq!(reader.get(&letter.0), Ok(None));
     running.close();

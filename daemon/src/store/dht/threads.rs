@@ -187,13 +187,13 @@ fn commit(db: &Database, changes: &[(Id, Change)], commits: u64) -> Result<(), r
         for (id, change) in changes {
             let place = id.as_bytes().as_slice();
             match change {
-                Change::Keep { held, blob } => {
+                Change::Write { entry: held, blob } => {
                     index.insert(place, held.to_row().as_slice())?;
                     if let Some(bytes) = blob {
                         blobs.insert(place, &**bytes)?;
                     }
                 }
-                Change::Drop => {
+                Change::Delete => {
                     index.remove(place)?;
                     blobs.remove(place)?;
                 }

@@ -7,7 +7,7 @@ use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{WaitFor, Wish};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
 use chinwag_crdt::{Dot, Kind, Op, Read, Term};
-use chinwag_dht::{Ask, Edit, Outcome, RecordKey};
+use chinwag_dht::{RecordOp, Edit, Outcome, RecordKey};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
 use chinwag_membership::Reply::Reached;
@@ -162,7 +162,7 @@ impl World {
         self.observe(fact);
         self.machines[host.index()].open.insert(number, Open::Put(request));
         self.count("puts");
-        let ask = Ask::Put { key, edit: Edit::Add(element), expires: None, quorum: None };
+        let ask = RecordOp::Put { key, edit: Edit::Add(element), expires: None, quorum: None };
         self.ask(host, number, ask, ASK_MAX);
     }
 
@@ -176,7 +176,7 @@ impl World {
         self.observe(Fact::RecordDeleteAsked { request, key: key.clone() });
         self.machines[host.index()].open.insert(number, Open::Put(request));
         self.count("record_deletes");
-        self.ask(host, number, Ask::Put { key, edit: Edit::Delete, expires: None, quorum: None }, ASK_MAX);
+        self.ask(host, number, RecordOp::Put { key, edit: Edit::Delete, expires: None, quorum: None }, ASK_MAX);
     }
 
     /// Makes a reach call from a running host.
@@ -205,12 +205,12 @@ impl World {
     pub(crate) fn read_record(&mut self, host: Host, key: Key) {
         let number = self.next_request();
         self.machines[host.index()].open.insert(number, Open::Read(key.clone()));
-        self.ask(host, number, Ask::Get { key: RecordKey::Cell(key), quorum: None }, READ_MAX);
+        self.ask(host, number, RecordOp::Get { key: RecordKey::Cell(key), quorum: None }, READ_MAX);
     }
 
-    fn ask(&mut self, host: Host, number: u64, ask: Ask, at_most: Duration) {
+    fn ask(&mut self, host: Host, number: u64, ask: RecordOp, at_most: Duration) {
         let until = self.moment_of(host) + at_most;
-        self.give(host, chinwag_dht::Input::Ask { request: RequestId(number), ask, until });
+        self.give(host, chinwag_dht::Input::Request { request: RequestId(number), op: ask, until });
     }
 }
 

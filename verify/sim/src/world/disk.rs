@@ -6,7 +6,7 @@
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
-use chinwag_dht::{Body, Change, Held, Id};
+use chinwag_dht::{Body, Change, Id, IndexEntry};
 use chinwag_gossip::MemoryStore;
 use chinwag_membership::StoredMembers;
 use rand::RngExt;
@@ -34,7 +34,7 @@ pub(crate) struct Disk {
     /// The members and the roll.
     pub(crate) members: Arc<StoredMembers>,
     /// The index of records.
-    pub(crate) records: BTreeMap<Id, Held>,
+    pub(crate) records: BTreeMap<Id, IndexEntry>,
     /// The bytes of blobs.
     pub(crate) blobs: BTreeMap<Id, Arc<[u8]>>,
     /// The ages of leases and records.
@@ -79,13 +79,13 @@ impl Disk {
     pub(crate) fn commit_records(&mut self, changes: &[(Id, Change)]) {
         for (id, change) in changes {
             match change {
-                Change::Keep { held, blob } => {
+                Change::Write { entry: held, blob } => {
                     self.records.insert(*id, (**held).clone());
                     if let Some(bytes) = blob {
                         self.blobs.insert(*id, bytes.clone());
                     }
                 }
-                Change::Drop => {
+                Change::Delete => {
                     self.records.remove(id);
                     self.blobs.remove(id);
                 }

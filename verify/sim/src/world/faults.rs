@@ -8,7 +8,7 @@ use crate::observation::{Damage, Fact, Host, Lost as LostWrite, Stop};
 use crate::plan::{Action, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
-use chinwag_dht::{Held, RecordKey};
+use chinwag_dht::{IndexEntry, RecordKey};
 use chinwag_membership::Lost;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
 use rand::RngExt;
@@ -311,7 +311,7 @@ impl World {
                 .collect();
             let chinwag_dht::RecordKey::Cell(key) = &held.key else { continue };
             let mut copies = self.honest().filter_map(|machine| machine.disk.records.get(id));
-            if held.is_tombstone() && !copies.any(Held::is_tombstone) {
+            if held.is_tombstone() && !copies.any(IndexEntry::is_tombstone) {
                 lost.push(LostWrite { key: key.clone(), value: None, request: None });
             }
             for element in here.into_iter().filter(|element| !elsewhere.contains(element)) {
@@ -329,7 +329,7 @@ impl World {
         }
         let records = self.machines[host.index()].disk.records.iter();
         let restored = records.filter(|(id, held)| {
-            !held.is_tombstone() && before.records.get(id).is_none_or(Held::is_tombstone)
+            !held.is_tombstone() && before.records.get(id).is_none_or(IndexEntry::is_tombstone)
         });
         let is_deleted = |key: &Key| {
             self.plan.has(|it| matches!(it, Action::DeleteRecord { record, .. } if clients::key("rec", *record) == *key))
@@ -403,7 +403,7 @@ impl World {
     }
 }
 
-fn elements_of(held: &chinwag_dht::Held) -> Vec<Value> {
+fn elements_of(held: &chinwag_dht::IndexEntry) -> Vec<Value> {
     match held.cell().and_then(chinwag_dht::Cell::read) {
         Some(chinwag_crdt::Read::Set(elements)) => elements,
         _ => Vec::new(),

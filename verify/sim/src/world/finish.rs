@@ -186,7 +186,7 @@ impl World {
     fn is_handed_over(&self) -> bool {
         self.running().iter().all(|host| {
             self.node(*host)
-                .is_none_or(|node| node.dht().handing_off() == 0 && node.dht().open_requests() == 0)
+                .is_none_or(|node| node.dht().pending_hand_offs() == 0 && node.dht().open_requests() == 0)
         })
     }
 

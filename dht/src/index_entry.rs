@@ -22,7 +22,7 @@ pub enum Body {
 
 /// An index row: a record without a blob's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct IndexEntry {
     /// The key.
     pub key: RecordKey,
     /// The content.
@@ -58,7 +58,7 @@ impl Retention {
     }
 }
 
-impl Held {
+impl IndexEntry {
     /// Splits a record into its row and a blob's bytes.
     pub fn of(record: ValidRecord) -> (Self, Option<Arc<[u8]>>) {
         let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
@@ -67,7 +67,7 @@ impl Held {
             Content::Blob(bytes) => (Body::Blob { len: bytes.len() as u32 }, Some(bytes)),
         };
         (
-            Held {
+            IndexEntry {
                 key,
                 body,
                 publisher,
@@ -115,7 +115,7 @@ impl Held {
     ///
     /// # Errors
     /// If the cell would be too large; the row is unchanged.
-    pub fn join(&mut self, other: &Held) -> Result<(), CellError> {
+    pub fn join(&mut self, other: &IndexEntry) -> Result<(), CellError> {
         let longer = std::cmp::max_by_key(other.retention, self.retention, |retention| retention.end());
         match (&mut self.body, &other.body) {
             (Body::Cell(mine), Body::Cell(theirs)) => {
@@ -171,10 +171,10 @@ impl Held {
     }
 
     /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same cell.
-    pub(crate) fn entombed(&self, since: Uptime) -> Option<Held> {
+    pub(crate) fn entombed(&self, since: Uptime) -> Option<IndexEntry> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.entombed()?;
         let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_LIFE_MS_MAX });
-        Some(Held {
+        Some(IndexEntry {
             key: self.key.clone(),
             publisher,
             is_charged: true,
@@ -195,7 +195,7 @@ mod tests {
     use chinwag_crdt::{Dot, Hlc, Verifier};
 
     /// What the node stores after it has recovered these rows.
-    fn rewritten(n: u8, rows: Vec<Held>) -> Vec<Held> {
+    fn rewritten(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
         let mut dht = Dht::new(Config::default(), replica(n), signer(n).clone(), rows, 1, Moment::ZERO);
         dht.handle(Moment::ZERO, Input::Wall(NOW));
         let outputs = std::iter::from_fn(|| dht.poll_output());
@@ -203,11 +203,11 @@ mod tests {
             Output::Persist { changes, .. } => Some(changes),
             _ => None,
         });
-        let held = changes.flatten().map(|(_, change)| match change {
-            Change::Keep { held, blob: None } => (*held).clone(),
+        let entry = changes.flatten().map(|(_, change)| match change {
+            Change::Write { entry, blob: None } => (*entry).clone(),
             other => panic!("{other:?}"),
         });
-        held.collect()
+        entry.collect()
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod tests {
         let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
         let key = RecordKey::Cell("motto".parse().unwrap());
         let retention = Retention { since: Uptime::ZERO, ttl_ms: 0 };
-        let row = Held {
+        let row = IndexEntry {
             key,
             publisher: cell.publisher(),
             is_charged: true,
@@ -224,11 +224,11 @@ mod tests {
             expires: None,
             retention,
         };
-        let is_genuine = |held: &Held| held.to_record(None).unwrap().is_genuine(&Verifier::default(), HERE);
-        assert!(!is_genuine(&row));
+        let verify = |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), HERE);
+        assert!(!verify(&row));
 
         let signed = rewritten(3, vec![row.clone()]);
-        assert!(is_genuine(&signed[0]));
+        assert!(verify(&signed[0]));
         assert_eq!(signed[0].cell().unwrap().read(), row.cell().unwrap().read());
         assert_eq!(rewritten(3, signed), [], "it is signed already");
     }

@@ -18,12 +18,12 @@ type Run = (u64, u64);
 /// A set of dots.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
-pub struct Context(BTreeMap<ReplicaId, Vec<Run>>);
+pub struct CausalContext(BTreeMap<ReplicaId, Vec<Run>>);
 
-impl Context {
+impl CausalContext {
     /// No dots.
     pub const fn new() -> Self {
-        Context(BTreeMap::new())
+        CausalContext(BTreeMap::new())
     }
 
     /// Whether it contains the dot.
@@ -59,7 +59,7 @@ impl Context {
     }
 
     /// Whether it contains all dots of another context.
-    pub fn includes(&self, other: &Context) -> bool {
+    pub fn includes(&self, other: &CausalContext) -> bool {
         other.0.iter().all(|(replica, runs)| {
             let Some(ours) = self.0.get(replica) else { return false };
             runs.iter().all(|(first, last)| {
@@ -76,7 +76,7 @@ impl Context {
     }
 
     /// Adds all dots of another context.
-    pub fn join(&mut self, other: &Context) {
+    pub fn join(&mut self, other: &CausalContext) {
         for (replica, runs) in &other.0 {
             for run in runs {
                 self.insert_run(*replica, *run);
@@ -113,18 +113,18 @@ impl Context {
     }
 }
 
-impl FromIterator<Dot> for Context {
+impl FromIterator<Dot> for CausalContext {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
-        let mut context = Context::new();
+        let mut context = CausalContext::new();
         dots.into_iter().for_each(|dot| context.insert(dot));
         context
     }
 }
 
-impl<'de> Deserialize<'de> for Context {
+impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let runs = BTreeMap::<ReplicaId, Vec<Run>>::deserialize(deserializer)?;
-        let context = Context(runs);
+        let context = CausalContext(runs);
         let is_legal = |runs: &Vec<Run>| {
             let apart = runs.windows(2).all(|pair| pair[0].1.saturating_add(1) < pair[1].0);
             !runs.is_empty() && runs[0].0 > 0 && runs.iter().all(|(first, last)| first <= last) && apart
@@ -153,9 +153,9 @@ mod tests {
     proptest! {
         #[test]
         fn it_is_a_set(one in dots(), other in dots()) {
-            let mut joined: Context = one.iter().copied().collect();
+            let mut joined: CausalContext = one.iter().copied().collect();
             joined.join(&other.iter().copied().collect());
-            let union: Context = one.union(&other).copied().collect();
+            let union: CausalContext = one.union(&other).copied().collect();
             prop_assert_eq!(&joined, &union);
             for counter in (0..32).chain([u64::MAX - 1, u64::MAX]) {
                 for r in 0..5 {
@@ -164,19 +164,19 @@ mod tests {
                 }
             }
             let bytes = codec::encode(&joined);
-            prop_assert_eq!(&codec::decode::<100_000, Context>(&bytes).unwrap(), &joined);
-            let [first, second] = [&one, &other].map(|dots| dots.iter().copied().collect::<Context>());
+            prop_assert_eq!(&codec::decode::<100_000, CausalContext>(&bytes).unwrap(), &joined);
+            let [first, second] = [&one, &other].map(|dots| dots.iter().copied().collect::<CausalContext>());
             prop_assert_eq!(first.includes(&second), other.is_subset(&one));
             prop_assert!(joined.includes(&first) && joined.includes(&second));
             other.iter().for_each(|dot| joined.remove(*dot));
-            prop_assert_eq!(joined, one.difference(&other).copied().collect::<Context>());
+            prop_assert_eq!(joined, one.difference(&other).copied().collect::<CausalContext>());
         }
 
         #[test]
         fn hostile_runs_are_refused_or_legal(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
             let raw: BTreeMap<ReplicaId, Vec<Run>> = [(replica(1), runs)].into();
-            if let Ok(context) = codec::decode::<100_000, Context>(&codec::encode(&raw)) {
-                let again: Context = (1..10).map(|c| Dot::new(replica(1), c)).filter(|d| context.contains(*d)).collect();
+            if let Ok(context) = codec::decode::<100_000, CausalContext>(&codec::encode(&raw)) {
+                let again: CausalContext = (1..10).map(|c| Dot::new(replica(1), c)).filter(|d| context.contains(*d)).collect();
                 prop_assert_eq!(again, context, "one spelling of a set");
             }
         }
