@@ -12,358 +12,365 @@
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! membership has changed. Strays are offered to every owner, and deleted once all owners have them.
 
-mod leaving;
-mod shares;
-mod strays;
+//!
+//! # Leaving
+//! A leaving node removes itself from its placement, so all its records become strays and are offered to their next owners.
+//! Its comparisons and offers announce the departure. Their receivers remove it from their placements too, and so keep the
+//! records as owners instead of handing them back.
+//!
+//! A leaving node neither accepts nor confirms records. Otherwise two nodes that leave together could rely on each other.
 
-use crate::Dht;
+mod session;
+mod strays;
+mod sums;
+
+use crate::context::Context;
 use crate::distance::Id;
-use crate::event::Event;
-use crate::load::Load;
-use crate::message::{Message, Offered, PutResult, Refusal, RpcId};
-use crate::record::Record;
-use chinwag_base::limits::{HAND_OFF_RECORDS_MAX, LOADS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
+use crate::members::Members;
+use crate::message::{GetResult, Message, PutResult, RpcId};
+use crate::owner::{DigestChange, Store};
+use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use session::{PutOutcome, Session};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use strays::Strays;
+use sums::{Sum, Sums};
 
 /// Owners that receive records at the same time; others wait.
-const RECEIVERS_MAX: usize = 4;
-/// An exchange without progress for this time is abandoned until the next comparison.
-const IDLE_MAX: Duration = Duration::from_secs(10);
-/// How often strays are checked.
-const DROP_EVERY: Duration = Duration::from_secs(1);
-/// How long an owner receives nothing after it refused because of a full disk or quota.
-const REFUSED_FOR: Duration = Duration::from_secs(30);
-/// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's quota or
-/// by a clock difference, and must not block the other records.
-const REFUSALS_MAX: usize = 16;
+const SESSIONS_MAX: usize = 4;
+/// How long an owner receives nothing after it refused records because of a full disk or quota.
+const FULL_BACKOFF: Duration = Duration::from_secs(30);
 /// A non-urgent difference is checked again after this time, because it may be a put in progress.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
-/// Number of shared records, and the sum of their digests.
-type Sum = (u64, Digest);
+/// The content of a peer's [`Message::Compare`].
+pub(crate) struct Comparison {
+    pub(crate) sum: Sum,
+    pub(crate) has_strays: bool,
+    pub(crate) urgent: bool,
+    pub(crate) answer: bool,
+}
 
-/// Shared records and running exchanges.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct HandOff {
-    /// Per member, the records that it and this node own.
-    sums: BTreeMap<NodeId, Sum>,
-    /// Records on this node that it doesn't own, with the owners known to have them.
-    strays: BTreeMap<Id, Stray>,
-    /// When to recompute the sums after a change of ownership.
-    recount_at: Option<Moment>,
-    /// Position of the running recomputation.
-    counting: Option<Option<Id>>,
+    sums: Sums,
+    strays: Strays,
     compare_at: Moment,
     /// Members with a different sum, and when to compare again.
-    look_again: BTreeMap<NodeId, Moment>,
-    /// When strays are checked next.
-    drop_at: Moment,
+    recheck_at: BTreeMap<NodeId, Moment>,
     /// Full members, and until when they receive nothing.
-    refused_until: BTreeMap<NodeId, Moment>,
-    /// Members waiting for a hand-off, including full ones until they are asked again.
-    waiting: BTreeSet<NodeId>,
-    receivers: BTreeMap<NodeId, Receiver>,
-}
-
-#[derive(Debug, Clone, Default)]
-struct Stray {
-    held_by: BTreeSet<NodeId>,
-    /// When the last owner confirmed it.
-    complete: Option<Moment>,
-}
-
-/// An owner that is receiving records.
-#[derive(Debug, Clone, Default)]
-struct Receiver {
-    /// All records up to here were offered.
-    cursor: Option<Id>,
-    /// Whether all records were offered.
-    offered_all: bool,
-    /// The open offer: ids and digests.
-    offer: Option<(RpcId, Vec<(Id, Digest)>)>,
-    lacking: VecDeque<Id>,
-    loading: BTreeSet<Id>,
-    sent: BTreeMap<RpcId, (Id, Digest)>,
-    given: usize,
-    /// Consecutive records refused for a reason other than space.
-    refusals: usize,
-    moved: Moment,
+    backoff_until: BTreeMap<NodeId, Moment>,
+    /// Members that wait for a session, including those in back-off.
+    queued: BTreeSet<NodeId>,
+    sessions: BTreeMap<NodeId, Session>,
 }
 
 impl HandOff {
     pub(crate) fn new(compare_at: Moment) -> Self {
-        HandOff { compare_at, counting: Some(None), ..HandOff::default() }
+        HandOff { compare_at, ..HandOff::default() }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        let can_go_on = self.next_in_line().is_some() || self.receivers.values().any(Receiver::can_go_on);
-        if self.counting.is_some() || self.is_counted() && can_go_on {
+        let has_work =
+            self.next_in_queue().is_some() || self.sessions.values().any(Session::is_between_offers);
+        if self.sums.is_ready() && has_work {
             return Some(Moment::ZERO);
         }
-        let idle = self.receivers.values().map(|receiver| receiver.moved + IDLE_MAX);
-        let again = self.look_again.values().copied();
-        let refused = self.refused_until.iter().filter(|(peer, _)| self.waiting.contains(peer));
-        let again = again.chain(refused.map(|(_, until)| *until));
-        idle.chain(again).chain(self.recount_at).chain([self.compare_at]).min()
+        let timeouts = self.sessions.values().map(Session::times_out_at);
+        let backoffs = self.backoff_until.iter().filter(|(peer, _)| self.queued.contains(peer));
+        let retries = self.recheck_at.values().chain(backoffs.map(|(_, until)| until)).copied();
+        timeouts.chain(retries).chain(self.sums.next_deadline()).chain([self.compare_at]).min()
     }
 
-    pub(crate) fn unfinished(&self) -> usize {
-        let recount = usize::from(self.recount_at.is_some() || self.counting.is_some());
-        let strays = self.strays.values().filter(|stray| stray.complete.is_none()).count();
-        recount + self.waiting.len() + self.receivers.len() + strays
+    /// See [`Dht::pending_hand_offs`](crate::Dht::pending_hand_offs).
+    pub(crate) fn pending(&self) -> usize {
+        usize::from(!self.sums.is_ready())
+            + self.queued.len()
+            + self.sessions.len()
+            + self.strays.incomplete()
     }
 
-    /// The next member to receive records. A current receiver waits until it is done, and then receives later changes.
-    fn next_in_line(&self) -> Option<NodeId> {
-        let waits =
-            |peer: &&NodeId| !self.receivers.contains_key(peer) && !self.refused_until.contains_key(peer);
-        if self.receivers.len() < RECEIVERS_MAX { self.waiting.iter().find(waits).copied() } else { None }
+    /// See [`Dht::sole_copies`](crate::Dht::sole_copies).
+    pub(crate) fn sole_copies(&self, members: &Members, store: &Store) -> usize {
+        let are_all_strays = members.is_leaving() && self.sums.is_ready();
+        let durable = if are_all_strays { self.strays.unconfirmed() } else { store.usage().records };
+        durable + store.staged_records()
     }
 
-    fn is_counted(&self) -> bool {
-        self.recount_at.is_none() && self.counting.is_none()
+    /// Strays that every owner has held for a while.
+    pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
+        // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
+        if self.sums.is_ready() && !members.is_leaving() {
+            self.strays.deletable(cx.now())
+        } else {
+            Vec::new()
+        }
     }
 }
 
-impl Receiver {
-    fn under_way(&self) -> usize {
-        self.loading.len() + self.sent.len()
+/// Changes of members, connections and records.
+impl HandOff {
+    pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
+        self.sums.invalidate(cx.now());
+        self.sessions.retain(|peer, _| members.can_own(peer));
+        self.queued.retain(|peer| members.can_own(peer));
     }
 
-    /// Whether the last offer is finished and the next one is due.
-    fn can_go_on(&self) -> bool {
-        self.offer.is_none() && self.lacking.is_empty() && self.under_way() == 0
+    /// Announces that this node starts or cancels its departure.
+    pub(crate) fn on_leaving_changed(&mut self, cx: &mut Context, members: &Members) {
+        // Also for a reader, which is in no placement: earlier confirmations are no longer fresh.
+        self.on_placement_changed(cx, members);
+        for peer in members.peers() {
+            self.send_sum(cx, members, peer, false, false);
+        }
+    }
+
+    /// Finds the records that the peer missed while it was away, and resumes the hand-off of strays.
+    pub(crate) fn on_peer_up(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
+        if self.sums.is_ready() || members.is_leaving() {
+            self.send_sum(cx, members, peer, true, false);
+            if !self.strays.is_empty() {
+                self.queued.insert(peer);
+            }
+        }
+    }
+
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+        self.sessions.remove(&peer);
+        self.recheck_at.remove(&peer);
+    }
+
+    /// The latest unanswered request of the session with `peer`.
+    pub(crate) fn last_rpc_to(&self, peer: NodeId) -> Option<RpcId> {
+        self.sessions.get(&peer)?.last_rpc()
+    }
+
+    /// Handles a full bulk lane: the last message was lost. The session starts again after the next comparison.
+    pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId) {
+        if self.sessions.remove(&peer).is_some() {
+            self.recheck_at.insert(peer, cx.now() + RECHECK_DELAY);
+        }
+    }
+
+    /// Updates the sums and strays, unless a recount will still visit the record.
+    pub(crate) fn on_digest_changed(&mut self, members: &Members, change: DigestChange) {
+        if self.sums.covers(change.id) {
+            self.count(members, change);
+        }
+    }
+
+    fn count(&mut self, members: &Members, change: DigestChange) {
+        let (me, owners) = (members.me(), members.owners(&change.id));
+        if owners.contains(&me) {
+            owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
+        } else if change.after.is_none() {
+            self.strays.remove(&change.id);
+        } else {
+            // A changed stray must be offered to all owners again.
+            self.strays.reset(change.id);
+            if change.after != change.before {
+                self.queued.extend(owners);
+            }
+        }
     }
 }
 
-/// Sending offers and records.
-impl Dht {
-    pub(crate) fn tick_hand_off(&mut self) {
-        if self.hand_off.recount_at.is_some_and(|at| at <= self.now) {
-            self.hand_off.recount_at = None;
-            self.hand_off.counting = Some(None);
-            self.hand_off.sums.clear();
-            self.hand_off.strays.clear();
+/// Comparing sums.
+impl HandOff {
+    /// Continues a recount, and sends the sums after it and at the regular interval. Returns whether it sent the regular ones.
+    pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
+        if self.sums.start_recount_if_due(cx.now()) {
+            self.strays.clear();
         }
-        self.count_on();
-        if self.hand_off.compare_at <= self.now {
-            self.hand_off.compare_at = self.now + self.config.compare_every;
-            if self.hand_off.is_counted() {
-                self.compare(false);
-                self.review_synced();
-                let owners: BTreeSet<NodeId> = self
-                    .hand_off
-                    .strays
-                    .keys()
-                    .take(SCAN_RECORDS_MAX)
-                    .flat_map(|id| self.owners(id))
-                    .collect();
-                self.hand_off.waiting.extend(owners);
+        if let Some(slice) = self.sums.next_slice(store) {
+            slice.into_iter().for_each(|change| self.count(members, change));
+            if self.sums.is_ready() {
+                self.send_all_sums(cx, members, true);
             }
         }
-        let now = self.now;
-        let again: Vec<NodeId> =
-            self.hand_off.look_again.iter().filter(|(_, at)| **at <= now).map(|(peer, _)| *peer).collect();
-        for peer in again {
-            // Stays in the list: the answer decides.
-            self.hand_off.look_again.insert(peer, now + self.config.compare_every);
-            self.send_sum(peer, false, false);
-            // Sums don't cover strays, so no answer would resume their hand-off.
-            if !self.hand_off.strays.is_empty() {
-                self.hand_off.waiting.insert(peer);
-            }
+        if self.compare_at > cx.now() {
+            return false;
         }
-        self.hand_off.receivers.retain(|_, receiver| receiver.moved + IDLE_MAX > now);
-        self.hand_off.refused_until.retain(|_, until| *until > now);
-        self.hand_on();
-        self.drop_strays();
+        self.compare_at = cx.now() + cx.config().compare_every;
+        if self.sums.is_ready() {
+            self.send_all_sums(cx, members, false);
+            self.queued.extend(self.strays.ids().take(SCAN_RECORDS_MAX).flat_map(|id| members.owners(id)));
+        }
+        self.sums.is_ready()
     }
 
-    /// Continues all exchanges, and starts waiting ones.
-    fn hand_on(&mut self) {
-        if !self.hand_off.is_counted() {
-            return;
+    /// Sends every connected member the sum of the records shared with it. The others receive it when they connect.
+    fn send_all_sums(&self, cx: &mut Context, members: &Members, urgent: bool) {
+        for member in self.sums.sharing_members() {
+            members.request_connection(cx, member);
         }
-        let now = self.now;
-        while let Some(peer) = self.hand_off.next_in_line() {
-            self.hand_off.waiting.remove(&peer);
-            self.reach(peer);
-            if peer != self.me && self.peers.contains_key(&peer) {
-                self.hand_off.receivers.insert(peer, Receiver { moved: now, ..Receiver::default() });
-            }
-        }
-        let peers: Vec<NodeId> = self.hand_off.receivers.keys().copied().collect();
-        for peer in peers {
-            self.offer(peer);
-            self.pass_on(peer);
+        for peer in members.peers().filter(|peer| members.can_own(peer)) {
+            self.send_sum(cx, members, peer, urgent, false);
         }
     }
 
-    /// Sends the next offer to `peer`, or finishes. Scans a limited number of records and continues at the next tick.
-    fn offer(&mut self, peer: NodeId) {
-        let Some(receiver) = self.hand_off.receivers.get(&peer).filter(|receiver| receiver.can_go_on())
-        else {
-            return;
-        };
-        if receiver.offered_all {
-            if receiver.given > 0 {
-                let records = receiver.given;
-                self.event(Event::HandedOff { to: peer, records });
-            }
-            self.hand_off.receivers.remove(&peer);
-            return;
-        }
-        let mut cursor = receiver.cursor;
-        let mut looked_at = 0;
-        let mut offered = Vec::new();
-        for (id, _, digest) in self.store.after(cursor).take(SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX)) {
-            looked_at += 1;
-            cursor = Some(*id);
-            if self.owners(id).contains(&peer) {
-                offered.push((*id, digest));
-            }
-        }
-        let rpc = (!offered.is_empty()).then(|| self.rpc());
-        let now = self.now;
-        let Some(receiver) = self.hand_off.receivers.get_mut(&peer) else { return };
-        receiver.cursor = cursor;
-        receiver.offered_all = looked_at < SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
-        receiver.moved = now;
-        if let Some(rpc) = rpc {
-            receiver.offer = Some((rpc, offered.clone()));
-            self.send(peer, Message::Offer { rpc, records: Offered(offered), leaving: self.is_leaving });
-        }
+    fn send_sum(&self, cx: &mut Context, members: &Members, to: NodeId, urgent: bool, answer: bool) {
+        let (records, digest) = self.sums.shared_with(&to);
+        let (strays, leaving) = (!self.sums.is_ready() || !self.strays.is_empty(), members.is_leaving());
+        cx.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving });
     }
 
-    /// Answers with the offered records that are missing here.
-    pub(crate) fn on_offer(&mut self, from: NodeId, rpc: RpcId, records: Vec<(Id, Digest)>) {
-        if self.is_leaving {
-            return self.send_sum(from, false, false);
+    /// Queues a session if the peer's sum differs. Returns whether the peer is in sync: an equal sum, and no strays.
+    pub(crate) fn on_compare(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        from: NodeId,
+        theirs: Comparison,
+    ) -> bool {
+        // During a recount no answer is possible; a comparison follows afterwards.
+        if !self.sums.is_ready() {
+            return false;
         }
-        let wall = self.wall();
-        // A row that is about to be deleted counts as missing.
-        let lacking = |(id, digest): &(Id, Digest)| {
-            self.store.newest(id, wall).is_none() || self.store.digest(id) != Some(*digest)
-        };
-        let positions = records.iter().enumerate().filter(|(_, offered)| lacking(offered));
-        let positions = positions.map(|(position, _)| position as u16).collect();
-        self.send(from, Message::Missing { rpc, positions });
-    }
-
-    pub(crate) fn on_lack(&mut self, from: NodeId, rpc: RpcId, positions: &[u16]) {
-        let now = self.now;
-        let Some(receiver) = self.hand_off.receivers.get_mut(&from) else { return };
-        let Some((_, offered)) = receiver.offer.take_if(|(offer, _)| *offer == rpc) else { return };
-        receiver.moved = now;
-        let lacking: BTreeSet<u16> = positions.iter().copied().collect();
-        let (lacks, holds): (Vec<_>, Vec<_>) =
-            offered.into_iter().enumerate().partition(|(position, _)| lacking.contains(&(*position as u16)));
-        receiver.lacking = lacks.into_iter().map(|(_, (id, _))| id).collect();
-        for (_, (id, digest)) in holds {
-            self.held_by(id, digest, from);
-        }
-        self.hand_on();
-    }
-
-    /// Sends missing records, a few at a time.
-    fn pass_on(&mut self, peer: NodeId) {
-        loop {
-            let Some(receiver) = self.hand_off.receivers.get_mut(&peer) else { return };
-            if receiver.under_way() >= HAND_OFF_RECORDS_MAX || self.loads.len() >= LOADS_MAX {
-                return;
-            }
-            let Some(id) = receiver.lacking.pop_front() else { return };
-            match self.store.get(&id, self.wall()).map(|entry| entry.to_record(None)) {
-                Some(Some(record)) => self.send_on(peer, id, record),
-                Some(None) => {
-                    if let Some(receiver) = self.hand_off.receivers.get_mut(&peer) {
-                        receiver.loading.insert(id);
-                    }
-                    self.load(id, Load::HandOff { to: peer });
+        let is_equal = self.sums.shared_with(&from) == theirs.sum;
+        if members.can_own(&from) {
+            if is_equal {
+                self.recheck_at.remove(&from);
+            } else if theirs.urgent || theirs.answer || self.recheck_at.remove(&from).is_some() {
+                if !theirs.answer {
+                    self.send_sum(cx, members, from, theirs.urgent, true);
                 }
-                // It has expired.
-                None => {}
+                self.queued.insert(from);
+            } else {
+                self.recheck_at.insert(from, cx.now() + RECHECK_DELAY);
             }
         }
+        is_equal && !theirs.has_strays
+    }
+}
+
+/// Offers and records.
+impl HandOff {
+    /// Repeats the comparisons that are due, ends idle sessions, and continues the others.
+    pub(crate) fn on_tick(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        let now = cx.now();
+        let due: Vec<NodeId> =
+            self.recheck_at.iter().filter(|(_, at)| **at <= now).map(|(peer, _)| *peer).collect();
+        for peer in due {
+            // Stays in the list: the answer decides.
+            self.recheck_at.insert(peer, now + cx.config().compare_every);
+            self.send_sum(cx, members, peer, false, false);
+            // Sums don't cover strays, so no answer would resume their hand-off.
+            if !self.strays.is_empty() {
+                self.queued.insert(peer);
+            }
+        }
+        self.sessions.retain(|_, session| session.times_out_at() > now);
+        self.backoff_until.retain(|_, until| *until > now);
+        self.run_sessions(cx, members, store);
     }
 
-    fn send_on(&mut self, peer: NodeId, id: Id, mut record: Record) {
-        let rpc = self.rpc();
-        let Some((entry, digest)) = self.store.get(&id, self.wall()).zip(self.store.digest(&id)) else {
+    /// The next member to get a session. A member that has one waits until it ends, and then receives later changes.
+    fn next_in_queue(&self) -> Option<NodeId> {
+        let is_ready =
+            |peer: &&NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
+        if self.sessions.len() < SESSIONS_MAX { self.queued.iter().find(is_ready).copied() } else { None }
+    }
+
+    /// Starts queued sessions, and continues all of them.
+    fn run_sessions(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        if !self.sums.is_ready() {
             return;
+        }
+        while let Some(peer) = self.next_in_queue() {
+            self.queued.remove(&peer);
+            members.request_connection(cx, peer);
+            if peer != cx.me() && members.is_connected(&peer) {
+                self.sessions.insert(peer, Session::new(peer, cx.now()));
+            }
+        }
+        self.sessions.retain(|_, session| session.advance(cx, members, store));
+    }
+
+    /// Answers an offer with the records that are missing here.
+    pub(crate) fn on_offer(
+        &self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+        offered: &[(Id, Digest)],
+    ) {
+        if members.is_leaving() {
+            return self.send_sum(cx, members, from, false, false);
+        }
+        let wall = cx.wall();
+        // A record that is about to be deleted counts as missing.
+        let is_missing = |(id, digest): &(Id, Digest)| {
+            store.newest(id, wall).is_none() || store.digest(id) != Some(*digest)
         };
-        record.ttl_ms = entry.retention.left_ms(self.uptime());
-        if let Some(receiver) = self.hand_off.receivers.get_mut(&peer) {
-            receiver.sent.insert(rpc, (id, digest));
-            self.send(peer, Message::Put { rpc, record, forwarded: true });
-        }
+        let missing = offered.iter().enumerate().filter(|(_, record)| is_missing(record));
+        cx.send(
+            from,
+            Message::Missing { rpc, positions: missing.map(|(position, _)| position as u16).collect() },
+        );
     }
 
-    pub(crate) fn hand_off_loaded(&mut self, to: NodeId, id: Id, record: Option<Record>) {
-        let Some(receiver) = self.hand_off.receivers.get_mut(&to) else { return };
-        if receiver.loading.remove(&id)
-            && let Some(record) = record
-        {
-            self.send_on(to, id, record);
+    pub(crate) fn on_missing(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+        positions: &[u16],
+    ) {
+        let Some(session) = self.sessions.get_mut(&from) else { return };
+        let Some(present) = session.on_missing(cx.now(), rpc, positions) else { return };
+        for (id, digest) in present {
+            self.strays.confirm(cx.now(), members, store, id, digest, from);
         }
-        self.hand_on();
+        self.run_sessions(cx, members, store);
     }
 
-    /// Handles the answer to a handed-over record. Returns whether it was one.
-    pub(crate) fn hand_off_stored(&mut self, from: NodeId, rpc: RpcId, verdict: &PutResult) -> bool {
-        let now = self.now;
-        let Some(receiver) = self.hand_off.receivers.get_mut(&from) else { return false };
-        let Some((id, digest)) = receiver.sent.remove(&rpc) else { return false };
-        receiver.moved = now;
-        match verdict {
-            PutResult::Refused(Refusal::Record(_)) if receiver.refusals + 1 < REFUSALS_MAX => {
-                receiver.refusals += 1;
+    /// Sends a blob that was read from disk for the session with `to`.
+    pub(crate) fn on_loaded(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        to: NodeId,
+        id: Id,
+        blob: GetResult,
+    ) {
+        let Some(session) = self.sessions.get_mut(&to) else { return };
+        session.on_loaded(cx, store, id, blob);
+        self.run_sessions(cx, members, store);
+    }
+
+    /// Handles the reply to a record that was handed off. Returns false if `rpc` belongs to no session.
+    pub(crate) fn on_put_reply(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+        result: &PutResult,
+    ) -> bool {
+        let Some(session) = self.sessions.get_mut(&from) else { return false };
+        match session.on_put_reply(cx.now(), rpc, result) {
+            None => return false,
+            Some(PutOutcome::Stored(id, digest)) => {
+                self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
-            // A full owner won't have space in a moment either. It stays in the queue, because a comparison meanwhile
-            // would change nothing, and the next one may be too late.
-            PutResult::Refused(_) => {
-                self.hand_off.receivers.remove(&from);
-                self.hand_off.waiting.insert(from);
-                self.hand_off.refused_until.insert(from, now + REFUSED_FOR);
-            }
-            PutResult::Durable | PutResult::Merged(_) => {
-                receiver.given += 1;
-                receiver.refusals = 0;
-                self.held_by(id, digest, from);
+            Some(PutOutcome::RecordRefused) => {}
+            // The owner stays in the queue, because a comparison meanwhile would change nothing, and the next one may be too
+            // late.
+            Some(PutOutcome::OwnerFull) => {
+                self.sessions.remove(&from);
+                self.queued.insert(from);
+                self.backoff_until.insert(from, cx.now() + FULL_BACKOFF);
             }
         }
-        self.hand_on();
+        self.run_sessions(cx, members, store);
         true
-    }
-
-    pub(crate) fn hand_off_peer_up(&mut self, peer: NodeId) {
-        // Continue the exchange that waited for this owner, and find the records that it missed while away.
-        if self.hand_off.is_counted() || self.is_leaving {
-            self.send_sum(peer, true, false);
-            if !self.hand_off.strays.is_empty() {
-                self.hand_off.waiting.insert(peer);
-            }
-        }
-    }
-
-    pub(crate) fn hand_off_peer_down(&mut self, peer: NodeId) {
-        self.hand_off.receivers.remove(&peer);
-        self.hand_off.look_again.remove(&peer);
-    }
-
-    /// The latest question of a hand-off to `peer`.
-    pub(crate) fn hand_off_question(&self, peer: NodeId) -> Option<RpcId> {
-        let receiver = self.hand_off.receivers.get(&peer)?;
-        let offer = receiver.offer.as_ref().map(|(rpc, _)| *rpc);
-        receiver.sent.keys().next_back().copied().max(offer)
-    }
-
-    /// Handles a full bulk lane: the last message was lost. The exchange starts again at the next comparison.
-    pub(crate) fn hand_off_refused(&mut self, peer: NodeId) {
-        if self.hand_off.receivers.remove(&peer).is_some() {
-            self.hand_off.look_again.insert(peer, self.now + LOOK_AGAIN);
-        }
     }
 }

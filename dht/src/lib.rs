@@ -36,56 +36,51 @@
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a miss names them ([`Reply::unasked`]).
-//! - **Leaving**. A node hands over all its records before it leaves for good (`handoff/leaving.rs`).
+//! - **Leaving**. A node hands over all its records before it leaves for good (`handoff.rs`).
+//!
+//! # Parts
+//! [`Dht`] routes inputs to three parts: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
+//! records and answers requests, and `HandOff` synchronises them with the other owners. All three read `Members`.
 //!
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.
 //! - A store never exceeds its [`StoreLimits`], whatever its peers send.
 //! - A cell contains only what members have signed that may write it: the node refuses messages with invalid signatures, and
-//!   `rights.rs` decides about the authors.
+//!   `members.rs` decides about the authors.
 //! - An owner acknowledges a record only once it is durable.
 //! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the record.
-//! - The wall clock hides records, and deletes none (`expiry.rs`).
+//! - The wall clock hides records, and deletes none (`owner/expiry.rs`).
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
 mod cell;
+mod context;
+mod coordinator;
+mod dht;
 mod distance;
 mod event;
-mod expiry;
+mod handoff;
 mod index_entry;
 mod io;
+mod members;
 mod message;
+mod owner;
 mod placement;
 mod record;
-mod store;
-
-mod answers;
-mod asking;
-mod commit;
-mod dht;
-mod handoff;
-mod load;
-mod operation;
-mod outcome;
-mod rights;
-mod rtt;
-mod seen;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
 pub use chinwag_base::BlobHash;
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use expiry::Ages;
 pub use index_entry::{Body, IndexEntry, Retention};
 pub use io::{
     Attempt, BatchId, Config, DhtError, RecordOp, Input, LoadId, Member, Outcome, Output, Reply, RequestId,
     Verdict,
 };
 pub use message::{GetResult, Message, Offered, PutResult, Refusal, RpcId, Text, Want};
+pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
 pub use placement::OWNERS_DEFAULT;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
-pub use store::{Change, PutError, Store, StoreLimits, Usage};
 
 #[cfg(test)]
 mod testing;

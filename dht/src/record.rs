@@ -6,7 +6,7 @@
 //!
 //! - Cells merge ([`crate::cell`]). A cell without live items is a tombstone.
 //! - Blobs are equal, because their name is their hash.
-//! - The later expiry wins. A tombstone has none: `expiry.rs` says when it is deleted.
+//! - The later expiry wins. A tombstone has none: `owner/expiry.rs` says when it is deleted.
 //!
 //! Blobs can't be deleted, because other members may have put the same bytes. They expire.
 //!

@@ -12,8 +12,9 @@ struct Core {
     is_alone: bool,
 }
 
-const CORES: [Core; 3] = [
+const CORES: [Core; 4] = [
     Core { file: "gossip/src/gossip.rs", name: "Gossip", open_max: 0, is_alone: true },
+    Core { file: "dht/src/dht.rs", name: "Dht", open_max: 0, is_alone: true },
     Core { file: "crdt/src/replica.rs", name: "Replica", open_max: 0, is_alone: false },
     Core { file: "membership/src/membership.rs", name: "Membership", open_max: 0, is_alone: true },
 ];

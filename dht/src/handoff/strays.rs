@@ -1,45 +1,99 @@
 //! Strays: records that this node holds but doesn't own, kept until every owner has them.
 
-use super::{DROP_EVERY, Stray};
-use crate::Dht;
 use crate::distance::Id;
-use crate::event::Event;
+use crate::members::Members;
+use crate::owner::Store;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_base::{Digest, NodeId};
+use chinwag_base::{Digest, Moment, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a record is kept that all its owners have.
-const LINGER: Duration = Duration::from_secs(30);
+/// How long a stray is kept after all its owners have confirmed it.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// Minimum interval of the search for strays to delete.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-impl Dht {
-    pub(super) fn held_by(&mut self, id: Id, digest: Digest, owner: NodeId) {
-        // The record may have changed since, and the owner then has the old version.
-        if !self.hand_off.strays.contains_key(&id) || self.store.digest(&id) != Some(digest) {
+#[derive(Debug, Default)]
+struct Stray {
+    /// The owners that hold its current version.
+    confirmed_by: BTreeSet<NodeId>,
+    /// When the last owner confirmed it.
+    completed_at: Option<Moment>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Strays {
+    strays: BTreeMap<Id, Stray>,
+    check_at: Moment,
+}
+
+impl Strays {
+    pub(super) fn is_empty(&self) -> bool {
+        self.strays.is_empty()
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = &Id> {
+        self.strays.keys()
+    }
+
+    /// Number of strays that some owner hasn't confirmed.
+    pub(super) fn incomplete(&self) -> usize {
+        self.strays.values().filter(|stray| stray.completed_at.is_none()).count()
+    }
+
+    /// Number of strays that no owner has confirmed.
+    pub(super) fn unconfirmed(&self) -> usize {
+        self.strays.values().filter(|stray| stray.confirmed_by.is_empty()).count()
+    }
+
+    /// Adds a stray, or forgets the confirmations of a known one.
+    pub(super) fn reset(&mut self, id: Id) {
+        self.strays.insert(id, Stray::default());
+    }
+
+    pub(super) fn remove(&mut self, id: &Id) {
+        self.strays.remove(id);
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.strays.clear();
+    }
+
+    /// Records that `holder` has the version of a record with this digest.
+    pub(super) fn confirm(
+        &mut self,
+        now: Moment,
+        members: &Members,
+        store: &Store,
+        id: Id,
+        digest: Digest,
+        holder: NodeId,
+    ) {
+        // The record may have changed since, and the holder then has the old version.
+        let Some(stray) = self.strays.get_mut(&id).filter(|_| store.digest(&id) == Some(digest)) else {
             return;
-        }
-        let owners = self.owners(&id);
-        let now = self.now;
-        if let Some(stray) = self.hand_off.strays.get_mut(&id).filter(|_| owners.contains(&owner)) {
-            stray.held_by.insert(owner);
-            if owners.iter().all(|owner| stray.held_by.contains(owner)) {
-                stray.complete = Some(now);
+        };
+        let owners = members.owners(&id);
+        if owners.contains(&holder) {
+            stray.confirmed_by.insert(holder);
+            if owners.iter().all(|owner| stray.confirmed_by.contains(owner)) {
+                stray.completed_at = Some(now);
             }
         }
     }
 
-    /// Deletes strays that every owner has had for a while.
-    pub(super) fn drop_strays(&mut self) {
-        // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
-        if self.hand_off.drop_at > self.now || !self.hand_off.is_counted() || self.is_leaving {
-            return;
+    /// The strays whose grace period is over; none if the last check was recent.
+    pub(super) fn deletable(&mut self, now: Moment) -> Vec<Id> {
+        if self.check_at > now {
+            return Vec::new();
         }
-        self.hand_off.drop_at = self.now + DROP_EVERY;
-        let is_over = |stray: &Stray| stray.complete.is_some_and(|at| at + LINGER <= self.now);
-        let ready = self.hand_off.strays.iter().filter(|(_, stray)| is_over(stray));
-        let ready: Vec<Id> = ready.map(|(id, _)| *id).take(SCAN_RECORDS_MAX).collect();
-        let records = ready.into_iter().filter(|id| self.stage_drop(*id)).count();
-        if records > 0 {
-            self.event(Event::Dropped { records });
-        }
+        self.check_at = now + CHECK_EVERY;
+        let is_over = |stray: &Stray| stray.completed_at.is_some_and(|at| at + GRACE_PERIOD <= now);
+        self.strays
+            .iter()
+            .filter(|(_, stray)| is_over(stray))
+            .map(|(id, _)| *id)
+            .take(SCAN_RECORDS_MAX)
+            .collect()
     }
 }

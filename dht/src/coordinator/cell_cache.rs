@@ -11,7 +11,7 @@ const CELL_BYTES_MAX: usize = 8 * 1024;
 
 /// Cells by id, and the counters of this node's own dots.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Seen {
+pub(super) struct CellCache {
     cells: BTreeMap<Id, (u64, Cell)>,
     by_age: BTreeMap<u64, Id>,
     age: u64,
@@ -19,14 +19,13 @@ pub(crate) struct Seen {
     counters: BTreeMap<u16, u64>,
 }
 
-impl Seen {
-    /// The cached cell.
-    pub(crate) fn cell(&self, id: &Id) -> Option<&Cell> {
+impl CellCache {
+    pub(super) fn get(&self, id: &Id) -> Option<&Cell> {
         self.cells.get(id).map(|(_, cell)| cell)
     }
 
     /// Caches a cell; the oldest is dropped when the cache is full.
-    pub(crate) fn note(&mut self, id: Id, cell: &Cell) {
+    pub(super) fn insert(&mut self, id: Id, cell: &Cell) {
         if let Some((age, _)) = self.cells.remove(&id) {
             self.by_age.remove(&age);
         }
@@ -43,21 +42,21 @@ impl Seen {
         }
     }
 
-    /// The counter for this node's next dot for a key, until [`Seen::used`] confirms it. Never one that the key has
+    /// The counter for this node's next dot for a key, until [`CellCache::consume_counter`] confirms it. Never one that the key has
     /// had, and usually the next one, so that a context has few runs.
-    pub(crate) fn next_counter(&self, id: &Id) -> u64 {
+    pub(super) fn next_counter(&self, id: &Id) -> u64 {
         self.counters.get(&slot(id)).map_or(1, |last| last + 1)
     }
 
     /// Confirms the use of the key's next counter.
-    pub(crate) fn used(&mut self, id: &Id) {
+    pub(super) fn consume_counter(&mut self, id: &Id) {
         *self.counters.entry(slot(id)).or_default() += 1;
     }
 }
 
-/// One of [`COUNTERS_MAX`].
+/// The key's counter slot, below [`COUNTERS_MAX`].
 fn slot(id: &Id) -> u16 {
-    const { assert!(COUNTERS_MAX == 1 << 16, "a slot is the first two bytes of a place") }
+    const { assert!(COUNTERS_MAX == 1 << 16, "a slot is the first two bytes of an id") }
     let bytes = id.as_bytes();
     u16::from_be_bytes([bytes[0], bytes[1]])
 }
@@ -68,13 +67,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn counters_follow_each_other_unless_keys_share_a_slot() {
-        let mut seen = Seen::default();
+    fn counters_of_a_key_are_consecutive_and_never_reused() {
+        let mut cache = CellCache::default();
         let id = |n: usize| Id::hash(&n.to_be_bytes());
         let mut mint = |n: usize| {
-            let counter = seen.next_counter(&id(n));
-            assert_eq!(seen.next_counter(&id(n)), counter, "not taken yet");
-            seen.used(&id(n));
+            let counter = cache.next_counter(&id(n));
+            assert_eq!(cache.next_counter(&id(n)), counter, "not taken yet");
+            cache.consume_counter(&id(n));
             counter
         };
         assert_eq!([mint(0), mint(0), mint(1)], [1, 2, 1]);
@@ -83,18 +82,18 @@ mod tests {
             let n = turn % 5_000;
             assert!(used.insert((n, mint(n))), "key {n}");
         }
-        assert!(seen.counters.len() <= COUNTERS_MAX);
+        assert!(cache.counters.len() <= COUNTERS_MAX);
     }
 
     #[test]
-    fn the_oldest_cell_is_forgotten_first() {
-        let mut seen = Seen::default();
+    fn a_full_cache_evicts_the_oldest_cell() {
+        let mut cache = CellCache::default();
         let id = |n: usize| Id::hash(&n.to_be_bytes());
         let cell = crate::testing::put(1, 1, "x");
         for n in 0..=SEEN_CELLS_MAX {
-            seen.note(id(n), &cell);
+            cache.insert(id(n), &cell);
         }
-        assert!(seen.cell(&id(0)).is_none() && seen.cell(&id(1)).is_some());
-        assert_eq!((seen.cells.len(), seen.by_age.len()), (SEEN_CELLS_MAX, SEEN_CELLS_MAX));
+        assert!(cache.get(&id(0)).is_none() && cache.get(&id(1)).is_some());
+        assert_eq!((cache.cells.len(), cache.by_age.len()), (SEEN_CELLS_MAX, SEEN_CELLS_MAX));
     }
 }

@@ -7,7 +7,7 @@ use chinwag_base::{Uptime, WallTime};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Deadlines {
+pub(in crate::owner) struct Deadlines {
     /// Visible rows, by expiry.
     visible: BTreeSet<(WallTime, Id)>,
     /// Hidden rows, by expiry.
@@ -47,24 +47,24 @@ impl Deadlines {
     }
 
     /// Rows to hide at `now`, and rows to show again because the clock was set back.
-    pub(crate) fn to_toggle(&self, now: WallTime) -> impl Iterator<Item = Id> + '_ {
+    pub(in crate::owner) fn to_toggle(&self, now: WallTime) -> impl Iterator<Item = Id> + '_ {
         let hide = self.visible.iter().take_while(move |(expires, _)| *expires <= now);
         let show = self.hidden.iter().rev().take_while(move |(expires, _)| *expires > now);
         show.chain(hide).map(|(_, id)| *id)
     }
 
     /// The earliest expiry of a visible row.
-    pub(crate) fn next_expiry(&self) -> Option<WallTime> {
+    pub(in crate::owner) fn next_expiry(&self) -> Option<WallTime> {
         self.visible.first().map(|(expires, _)| *expires)
     }
 
     /// Hidden rows and tombstones with the end of their retention, the earliest first.
-    pub(crate) fn retained(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+    pub(in crate::owner) fn retained(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
         self.retained.iter().copied()
     }
 
     /// Tombstones that wait for members, with their arrival, the oldest first.
-    pub(crate) fn unsynced(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+    pub(in crate::owner) fn unsynced(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
         self.unsynced.iter().copied()
     }
 }

@@ -6,7 +6,7 @@
 //! A change is *staged* until its batch is durable. Puts join the staged state, reads see only the durable one, and a
 //! batch that the disk refuses leaves the store unchanged.
 //!
-//! An expired row is *hidden* until it is deleted (`expiry.rs`). Readers and other owners then see only its tombstone, if it
+//! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only its tombstone, if it
 //! has replaced values, and otherwise nothing.
 
 mod deadlines;
@@ -135,6 +135,14 @@ pub enum Change {
     Delete,
 }
 
+/// A change of a record as other owners see it. `None` means that they see no record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DigestChange {
+    pub(crate) id: Id,
+    pub(crate) before: Option<Digest>,
+    pub(crate) after: Option<Digest>,
+}
+
 /// A durable row.
 #[derive(Debug, Clone)]
 struct Row {
@@ -243,7 +251,7 @@ impl Store {
     }
 
     /// Stages the removal of a record, unless another change is staged for it.
-    pub fn stage_drop(&mut self, id: Id) -> bool {
+    pub fn stage_delete(&mut self, id: Id) -> bool {
         let drops = self.rows.contains_key(&id) && !self.staged.contains_key(&id);
         if drops {
             self.staged.insert(id, Change::Delete);
@@ -253,16 +261,16 @@ impl Store {
 
     /// Stages the remainder of a row whose retention has ended: a tombstone, or nothing. Returns false if another change is
     /// staged for it.
-    pub(crate) fn stage_end(&mut self, id: Id) -> bool {
+    pub(super) fn stage_expiry(&mut self, id: Id) -> bool {
         match self.rows.get(&id).and_then(|row| row.entry.entombed(self.uptime)) {
             Some(tombstone) => self.stage_row(id, tombstone),
-            None => self.stage_drop(id),
+            None => self.stage_delete(id),
         }
     }
 
     /// Stages the shorter retention of a tombstone that every member has been in sync with. Returns false if another change
     /// is staged for it.
-    pub(crate) fn stage_synced(&mut self, id: Id) -> bool {
+    pub(super) fn stage_short_retention(&mut self, id: Id) -> bool {
         let Some(row) = self.rows.get(&id) else { return false };
         let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_LIFE_MS);
         self.stage_row(
@@ -284,18 +292,18 @@ impl Store {
     }
 
     /// Hides a visible row, or shows a hidden one. The disk is not involved.
-    pub(crate) fn toggle(&mut self, id: Id) {
+    pub(super) fn toggle_hidden(&mut self, id: Id) {
         let Some(is_hidden) = self.rows.get(&id).map(|row| row.is_hidden) else { return };
         if let Some(entry) = self.remove(&id) {
             self.insert(id, entry, !is_hidden);
         }
     }
 
-    pub(crate) fn set_uptime(&mut self, uptime: Uptime) {
+    pub(super) fn set_uptime(&mut self, uptime: Uptime) {
         self.uptime = uptime;
     }
 
-    pub(crate) fn deadlines(&self) -> &Deadlines {
+    pub(super) fn deadlines(&self) -> &Deadlines {
         &self.deadlines
     }
 
@@ -335,10 +343,19 @@ impl Store {
     }
 
     /// Removes a damaged row from the index, so that the record can be received again.
-    pub fn forget(&mut self, id: &Id) -> Option<Arc<IndexEntry>> {
-        // A staged change relies on the damaged bytes.
-        self.unstage(id);
-        self.remove(id)
+    pub(super) fn remove_damaged(&mut self, id: Id) -> DigestChange {
+        self.track_digest(id, |store| {
+            // A staged change relies on the damaged bytes.
+            store.unstage(&id);
+            store.remove(&id);
+        })
+    }
+
+    /// Runs `change`, and returns its effect on the digest of the row `id`.
+    pub(super) fn track_digest(&mut self, id: Id, change: impl FnOnce(&mut Store)) -> DigestChange {
+        let before = self.digest(&id);
+        change(self);
+        DigestChange { id, before, after: self.digest(&id) }
     }
 
     /// The durable rows after `cursor`, in id order, as other owners see them.
@@ -485,7 +502,7 @@ mod tests {
         assert!(entry.is_tombstone());
         let end = Uptime::ZERO.plus_ms(TOMBSTONE_LIFE_MS_MAX);
         assert_eq!(store.deadlines.retained().collect::<Vec<_>>(), [(end, id("k"))]);
-        assert!(store.stage_end(id("k")));
+        assert!(store.stage_expiry(id("k")));
         store.apply(id("k"), &Change::Delete);
         assert_eq!((store.usage(), store.deadlines), Default::default());
     }

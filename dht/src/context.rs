@@ -1,0 +1,162 @@
+//! The context that every part receives: time, settings, ids for requests, and the queue of outputs.
+
+use crate::distance::Id;
+use crate::event::Event;
+use crate::io::{Config, LoadId, Output};
+use crate::message::{Message, RpcId};
+use chinwag_base::limits::LOADS_MAX;
+use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
+use chinwag_crdt::Signer;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// Identifies one request of an operation to one member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AttemptId {
+    pub(crate) operation: u64,
+    /// Index into the operation's attempts.
+    pub(crate) index: usize,
+}
+
+/// Why a blob is read from disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LoadPurpose {
+    /// To answer a peer's get.
+    PeerGet { from: NodeId, rpc: RpcId },
+    /// To answer a get that this node coordinates.
+    LocalGet(AttemptId),
+    /// To hand it off to another owner.
+    HandOff { to: NodeId },
+    /// To check it against its hash.
+    Scrub,
+}
+
+pub(crate) struct Context {
+    config: Config,
+    replica: ReplicaId,
+    signer: Signer,
+    now: Moment,
+    /// The last wall-clock reading, and when it was taken.
+    wall: (WallTime, Moment),
+    uptime: UptimeClock,
+    last_rpc: u64,
+    last_load: u64,
+    /// Blob reads that the disk hasn't answered yet. All parts share one limit.
+    loads: BTreeMap<LoadId, (Id, LoadPurpose)>,
+    outputs: VecDeque<Output>,
+}
+
+impl Context {
+    /// `uptime` is the latest that the recovered index entries mention.
+    pub(crate) fn new(
+        config: Config,
+        replica: ReplicaId,
+        signer: Signer,
+        now: Moment,
+        uptime: Uptime,
+    ) -> Self {
+        Context {
+            config,
+            replica,
+            signer,
+            now,
+            wall: (WallTime::from_unix_ms(0), now),
+            uptime: UptimeClock::new(now, uptime),
+            last_rpc: 0,
+            last_load: 0,
+            loads: BTreeMap::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(crate) fn me(&self) -> NodeId {
+        self.replica.node
+    }
+
+    /// The replica id in the dots of this process.
+    pub(crate) fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    pub(crate) fn signer(&self) -> &Signer {
+        &self.signer
+    }
+
+    pub(crate) fn now(&self) -> Moment {
+        self.now
+    }
+
+    pub(crate) fn set_now(&mut self, now: Moment) {
+        self.now = now;
+    }
+
+    /// The current wall-clock time, extrapolated from the last reading.
+    pub(crate) fn wall(&self) -> WallTime {
+        let (reading, at) = self.wall;
+        reading.plus_ms(self.now.since(at).as_millis() as u64)
+    }
+
+    pub(crate) fn set_wall(&mut self, wall: WallTime) {
+        self.wall = (wall, self.now);
+    }
+
+    /// When the wall clock will show `wall`, if it isn't set meanwhile.
+    pub(crate) fn moment_of(&self, wall: WallTime) -> Moment {
+        let (reading, at) = self.wall;
+        at + Duration::from_millis(wall.unix_ms().saturating_sub(reading.unix_ms()))
+    }
+
+    pub(crate) fn uptime(&self) -> Uptime {
+        self.uptime.at(self.now)
+    }
+
+    pub(crate) fn uptime_clock(&self) -> UptimeClock {
+        self.uptime
+    }
+
+    /// Continues from the uptime of an earlier process, unless ours is later.
+    pub(crate) fn resume_uptime(&mut self, uptime: Uptime) {
+        self.uptime = UptimeClock::new(self.now, uptime.max(self.uptime()));
+    }
+
+    pub(crate) fn next_rpc(&mut self) -> RpcId {
+        self.last_rpc += 1;
+        RpcId(self.last_rpc)
+    }
+
+    pub(crate) fn can_load(&self) -> bool {
+        self.loads.len() < LOADS_MAX
+    }
+
+    /// Requests a blob's bytes from the disk.
+    pub(crate) fn load(&mut self, id: Id, purpose: LoadPurpose) {
+        self.last_load += 1;
+        let load = LoadId(self.last_load);
+        self.loads.insert(load, (id, purpose));
+        self.output(Output::Load { load, id });
+    }
+
+    pub(crate) fn finish_load(&mut self, load: LoadId) -> Option<(Id, LoadPurpose)> {
+        self.loads.remove(&load)
+    }
+
+    pub(crate) fn output(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+
+    pub(crate) fn event(&mut self, event: Event) {
+        self.output(Output::Event(event));
+    }
+
+    pub(crate) fn send(&mut self, to: NodeId, message: Message) {
+        self.output(Output::Send { to, message });
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+}

@@ -1,0 +1,476 @@
+//! The coordinator's side of the DHT: runs each put, get and find from the first request to the last answer.
+//!
+//! An operation asks the owners, all at once or, for a blob, one after the other. For each one that exceeds its RTO, is
+//! suspected or can't be reached, the next member in the ranking is asked as well. The client is answered as soon as
+//! there is a quorum. The operation stays open a little longer, so that a read can repair owners with outdated records.
+//!
+//! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
+//! [`Coordinator::poll`] runs them until one needs the local store. The caller serves that request and polls again.
+
+mod attempts;
+mod cell_cache;
+mod latency;
+mod operation;
+mod steps;
+mod work;
+mod writer;
+
+pub(crate) use steps::LocalRequest;
+
+use crate::context::{AttemptId, Context};
+use crate::event::Event;
+use crate::io::{DhtError, RecordOp, Outcome, Output, Reply, RequestId};
+use crate::members::Members;
+use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
+use crate::owner::{PutSource, Store};
+use crate::record::{Record, RecordKey};
+use chinwag_base::limits::{DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX};
+use chinwag_base::{Moment, NodeId, WallTime};
+use latency::Latencies;
+use operation::{Next, Operation, Origin};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+use steps::{Step, Steps};
+use work::Answer;
+use writer::CellWriter;
+
+/// How long an operation waits for late owners after its client was answered.
+const LINGER: Duration = Duration::from_secs(3);
+/// Delay before a member is asked again whose bulk lane was full.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(crate) struct Coordinator {
+    /// The open operations, by number.
+    open: BTreeMap<u64, Operation>,
+    last_number: u64,
+    /// Memory of all open operations.
+    bytes: usize,
+    /// The operations whose client still waits.
+    requests: BTreeMap<RequestId, u64>,
+    /// Unanswered requests to peers.
+    rpcs: BTreeMap<RpcId, AttemptId>,
+    timers: BTreeSet<(Moment, u64)>,
+    /// Answered operations that wait for late owners, oldest first; some may already be closed.
+    lingering: VecDeque<u64>,
+    steps: Steps,
+    latencies: Latencies,
+    writer: CellWriter,
+}
+
+/// Starting operations.
+impl Coordinator {
+    pub(crate) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        request: RequestId,
+        op: RecordOp,
+        until: Moment,
+    ) {
+        if let Err(error) = self.start(cx, members, store, Origin::Client(request), op, until) {
+            let reply = Reply { result: Err(error), trace: Vec::new(), unasked: Vec::new() };
+            cx.output(Output::Reply { request, reply });
+        }
+    }
+
+    /// Fetches a damaged blob from the other owners, to store it again.
+    pub(crate) fn repair_blob(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        key: RecordKey,
+        expires: Option<WallTime>,
+    ) {
+        let (get, until) = (RecordOp::Get { key: key.clone(), quorum: None }, cx.now() + BLOB_REPAIR_TIMEOUT);
+        if self
+            .start(cx, members, store, Origin::BlobRepair { key: key.clone(), expires }, get, until)
+            .is_err()
+        {
+            cx.event(Event::Irreparable { key });
+        }
+    }
+
+    fn start(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        origin: Origin,
+        op: RecordOp,
+        until: Moment,
+    ) -> Result<(), DhtError> {
+        if matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. }) && members.is_reader(&cx.me()) {
+            return Err(DhtError::Reader);
+        }
+        let request = if let Origin::Client(request) = origin { Some(request) } else { None };
+        let (work, quorum) = self.writer.plan(cx, store, op)?;
+        let operation = Operation::new(cx, members, origin, work, quorum, until)?;
+        if self.open.len() >= DHT_OPERATIONS_MAX {
+            self.close_oldest_lingering(cx);
+        }
+        if self.open.len() >= DHT_OPERATIONS_MAX || self.bytes + operation.bytes() > DHT_OPERATION_BYTES_MAX {
+            return Err(DhtError::Busy { open: self.open.len() });
+        }
+        self.last_number += 1;
+        let number = self.last_number;
+        self.bytes += operation.bytes();
+        self.requests.extend(request.map(|request| (request, number)));
+        self.timers.insert((operation.deadline(), number));
+        self.open.insert(number, operation);
+        self.start_round(cx, number);
+        Ok(())
+    }
+
+    fn start_round(&mut self, cx: &Context, number: u64) {
+        let Some(operation) = self.open.get_mut(&number) else { return };
+        // A blob is read from this node first, then by round-trip time.
+        operation.order_blob_owners(|node| (*node != cx.me(), self.latencies.read_order(node)));
+        (0..operation.fan_out()).for_each(|_| self.steps.push(Step::AskNext(number)));
+        self.steps.push(Step::Advance(number));
+    }
+
+    /// Handles a disconnected client: the operation continues, because owners may already hold the record, but there is
+    /// no reply.
+    pub(crate) fn cancel(&mut self, request: RequestId) {
+        if let Some(operation) = self.requests.remove(&request).and_then(|number| self.open.get_mut(&number))
+        {
+            operation.take_origin();
+        }
+    }
+
+    pub(crate) fn open_requests(&self) -> usize {
+        self.requests.len()
+    }
+}
+
+/// Answers.
+impl Coordinator {
+    pub(crate) fn on_put_reply(
+        &mut self,
+        cx: &Context,
+        members: &Members,
+        from: NodeId,
+        rpc: RpcId,
+        mut result: PutResult,
+    ) {
+        if let PutResult::Merged(record) = result {
+            result = members.strip_unauthorized(record, &from).map_or(PutResult::Durable, PutResult::Merged);
+        }
+        self.on_reply(cx, from, rpc, Answer::Put(result));
+    }
+
+    pub(crate) fn on_get_reply(
+        &mut self,
+        cx: &Context,
+        members: &Members,
+        from: NodeId,
+        rpc: RpcId,
+        mut result: GetResult,
+    ) {
+        if let GetResult::Record(record) = result {
+            result = members.strip_unauthorized(record, &from).map_or(GetResult::Absent, GetResult::Record);
+        }
+        self.on_reply(cx, from, rpc, Answer::Get(result));
+    }
+
+    /// Handles the result of a [`LocalRequest::Put`].
+    pub(crate) fn on_local_put(&mut self, cx: &Context, attempt: AttemptId, result: PutResult) {
+        self.on_answer(cx, attempt, Answer::Put(result));
+    }
+
+    /// Handles the result of a [`LocalRequest::Get`].
+    pub(crate) fn on_local_get(&mut self, cx: &Context, attempt: AttemptId, result: GetResult) {
+        self.on_answer(cx, attempt, Answer::Get(result));
+    }
+
+    fn on_reply(&mut self, cx: &Context, from: NodeId, rpc: RpcId, answer: Answer) {
+        let Some(attempt) = self.rpcs.get(&rpc).copied() else { return };
+        let Some(attempts) = self.open.get(&attempt.operation).map(Operation::attempts) else { return };
+        if attempts.node(attempt.index) == from {
+            self.rpcs.remove(&rpc);
+            let rtt = cx.now().since(attempts.sent_at(attempt.index));
+            self.latencies.sample(from, matches!(answer, Answer::Put(_)), rtt);
+            self.on_answer(cx, attempt, answer);
+        }
+    }
+
+    fn on_answer(&mut self, cx: &Context, attempt: AttemptId, answer: Answer) {
+        let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
+        self.bytes -= operation.bytes();
+        operation.on_answer(cx, attempt.index, answer);
+        self.bytes += operation.bytes();
+        if operation.attempts().is_current(attempt.index) {
+            self.steps.push(Step::Advance(attempt.operation));
+        }
+    }
+}
+
+/// Members, connections and time.
+impl Coordinator {
+    /// Asks the peer again in the operations that found it unreachable and still need its answer.
+    pub(crate) fn on_peer_up(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
+        self.latencies.add(peer, members.get(&peer).and_then(|member| member.rtt));
+        let unanswered = self.open.iter().filter(|(_, operation)| !operation.is_answered());
+        let retries = unanswered.filter_map(|(number, operation)| {
+            let (index, _) = operation.attempts().unreachable().find(|(_, node)| *node == peer)?;
+            Some(AttemptId { operation: *number, index })
+        });
+        retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, attempt));
+    }
+
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+        self.latencies.remove(peer);
+        for (number, operation) in &self.open {
+            for index in operation.attempts().awaiting(peer) {
+                self.steps.push(Step::Unreachable(AttemptId { operation: *number, index }));
+            }
+        }
+    }
+
+    /// The latest unanswered request to `peer`.
+    pub(crate) fn last_rpc_to(&self, peer: NodeId) -> Option<RpcId> {
+        let node =
+            |attempt: &AttemptId| Some(self.open.get(&attempt.operation)?.attempts().node(attempt.index));
+        self.rpcs.iter().rev().find(|(_, attempt)| node(attempt) == Some(peer)).map(|(rpc, _)| *rpc)
+    }
+
+    /// Handles a full bulk lane: the request wasn't sent, and is repeated after a pause.
+    pub(crate) fn on_send_refused(&mut self, rpc: RpcId) {
+        if let Some(attempt) = self.rpcs.get(&rpc).copied() {
+            self.steps.push(Step::Unreachable(attempt));
+            self.steps.push(Step::RetryLater(attempt.operation));
+        }
+    }
+
+    /// Lowers the default quorums of open operations if fewer members are online than they had owners. They would otherwise
+    /// time out, although the same request would succeed now.
+    pub(crate) fn lower_quorums(&mut self, cx: &Context, members: &Members) {
+        let majority = cx.config().owners.min(members.placement().len()) / 2 + 1;
+        for (number, operation) in &mut self.open {
+            if operation.lower_quorum(majority) {
+                self.steps.push(Step::Advance(*number));
+            }
+        }
+    }
+
+    /// Uses a round-trip time measured elsewhere until the peer has answered a request.
+    pub(crate) fn hint_rtt(&mut self, peer: NodeId, rtt: Duration) {
+        self.latencies.hint(peer, rtt);
+    }
+
+    pub(crate) fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.latencies.unmeasured()
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    pub(crate) fn on_tick(&mut self) {
+        self.steps.push(Step::RunTimers);
+    }
+}
+
+/// Steps.
+impl Coordinator {
+    /// Runs the scheduled steps until one needs this node's store. Call it after every input, until it returns `None`.
+    pub(crate) fn poll(&mut self, cx: &mut Context, members: &Members) -> Option<LocalRequest> {
+        loop {
+            match self.steps.pop()? {
+                Step::Local(request) => return Some(*request),
+                Step::AskNext(number) => self.ask_next(cx, members, number),
+                Step::Advance(number) => self.advance(cx, members, number),
+                Step::Unreachable(attempt) => self.on_unreachable(attempt),
+                Step::RetryLater(number) => self.timers.extend([(cx.now() + RETRY_DELAY, number)]),
+                Step::RunTimers => self.run_next_timer(cx, members),
+                Step::Close(number) => self.close(cx, number),
+            }
+        }
+    }
+
+    /// Asks the next member in the ranking, and another one if that one is unreachable or suspected.
+    fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
+        let Some(operation) = self.open.get_mut(&number) else { return };
+        let Some(node) = operation.next_member() else { return };
+        let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.work().is_find());
+        let timeout = self.latencies.timeout(&node, operation.work().is_put());
+        let (is_reachable, late_at) = (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LINGER));
+        let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
+        let (attempt, request) = (AttemptId { operation: number, index }, operation.work().request(rpc));
+        if is_local {
+            self.ask_locally(cx, attempt, request);
+        } else if is_reachable {
+            self.send(cx, attempt, rpc, late_at, request);
+        } else {
+            members.request_connection(cx, node);
+        }
+        if !is_find && (!is_reachable || members.get(&node).is_some_and(|member| member.suspect)) {
+            self.steps.push(Step::AskNext(number));
+        }
+    }
+
+    fn ask_locally(&mut self, cx: &Context, attempt: AttemptId, request: Message) {
+        match request {
+            Message::Get { key, want, .. } => {
+                self.steps.push_local(LocalRequest::Get { attempt, id: key.id(), want })
+            }
+            Message::Put { record, .. } => match record.validate(cx.wall()) {
+                Ok(record) => {
+                    self.steps.push_local(LocalRequest::Put { record, source: PutSource::Local(attempt) })
+                }
+                Err(why) => {
+                    let refusal = Refusal::Record(Text::new(why.to_string()));
+                    self.on_local_put(cx, attempt, PutResult::Refused(refusal));
+                }
+            },
+            _ => {}
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context, attempt: AttemptId, rpc: RpcId, late_at: Moment, request: Message) {
+        let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
+        let node = operation.attempts_mut().mark_sent(attempt.index, cx.now(), rpc, late_at);
+        self.rpcs.insert(rpc, attempt);
+        self.timers.insert((late_at, attempt.operation));
+        cx.send(node, request);
+    }
+
+    /// Repeats the request to a member that was unreachable, if it is connected now.
+    fn retry(&mut self, cx: &mut Context, attempt: AttemptId) {
+        let Some(operation) = self.open.get(&attempt.operation) else { return };
+        let node = operation.attempts().node(attempt.index);
+        if let Some(timeout) = self.latencies.timeout(&node, operation.work().is_put()) {
+            let (rpc, late_at) = (cx.next_rpc(), cx.now() + timeout);
+            let request = operation.work().request(rpc);
+            self.send(cx, attempt, rpc, late_at, request);
+        }
+    }
+
+    fn on_unreachable(&mut self, attempt: AttemptId) {
+        let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
+        let Some((rpc, was_on_time)) = operation.attempts_mut().mark_unreachable(attempt.index) else {
+            return;
+        };
+        self.rpcs.remove(&rpc);
+        // A late member has a stand-in already.
+        if was_on_time && operation.attempts().is_current(attempt.index) && !operation.is_answered() {
+            self.steps.push(Step::AskNext(attempt.operation));
+        }
+        self.steps.push(Step::Advance(attempt.operation));
+    }
+
+    fn run_next_timer(&mut self, cx: &mut Context, members: &Members) {
+        if let Some((at, number)) = self.timers.first().copied()
+            && at <= cx.now()
+        {
+            self.timers.remove(&(at, number));
+            self.on_timer(cx, members, number);
+            self.steps.push(Step::RunTimers);
+        }
+    }
+
+    fn on_timer(&mut self, cx: &mut Context, members: &Members, number: u64) {
+        let Some(operation) = self.open.get_mut(&number) else { return };
+        if operation.close_at().is_some_and(|at| at <= cx.now()) {
+            return self.close(cx, number);
+        }
+        let newly_late = operation.attempts_mut().mark_late(cx.now());
+        if operation.is_answered() {
+            return;
+        }
+        if operation.deadline() <= cx.now() {
+            let result = operation.timeout_result();
+            return self.finish(cx, members, number, result);
+        }
+        let unreachable: Vec<usize> = operation.attempts().unreachable().map(|(index, _)| index).collect();
+        unreachable.into_iter().for_each(|index| self.retry(cx, AttemptId { operation: number, index }));
+        (0..newly_late).for_each(|_| self.steps.push(Step::AskNext(number)));
+        self.steps.push(Step::Advance(number));
+    }
+
+    fn advance(&mut self, cx: &mut Context, members: &Members, number: u64) {
+        let Some(operation) = self.open.get_mut(&number) else { return };
+        match operation.advance(cx, &mut self.writer) {
+            Next::Wait => {}
+            Next::AskAnother => self.steps.push(Step::AskNext(number)),
+            Next::NewRound => self.start_round(cx, number),
+            Next::Finish(result) => self.finish(cx, members, number, result),
+            Next::Close => self.close(cx, number),
+        }
+    }
+
+    /// Delivers the result. The operation stays open for the remaining answers.
+    fn finish(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        number: u64,
+        result: Result<Outcome, DhtError>,
+    ) {
+        let Some(operation) = self.open.get_mut(&number) else { return };
+        let close_at = cx.now() + LINGER;
+        self.bytes -= operation.bytes();
+        let reply = operation.finish(members, result, close_at);
+        self.bytes += operation.bytes();
+        self.timers.insert((close_at, number));
+        match (operation.take_origin(), reply) {
+            (Some(Origin::Client(request)), reply) => {
+                self.requests.remove(&request);
+                cx.output(Output::Reply { request, reply });
+            }
+            (
+                Some(Origin::BlobRepair { expires, .. }),
+                Reply { result: Ok(Outcome::Found(Some(blob))), .. },
+            ) => {
+                if let Ok(record) = (Record { expires, ..blob }).validate(cx.wall()) {
+                    self.steps.push_local(LocalRequest::Put { record, source: PutSource::BlobRepair });
+                }
+            }
+            (Some(Origin::BlobRepair { key, .. }), _) => cx.event(Event::Irreparable { key }),
+            (None, _) => {}
+        }
+        if operation.attempts().expects_answers() {
+            self.lingering.push_back(number);
+        } else {
+            self.steps.push(Step::Close(number));
+        }
+    }
+
+    /// Frees a slot for a new operation.
+    fn close_oldest_lingering(&mut self, cx: &mut Context) {
+        while let Some(number) = self.lingering.pop_front() {
+            if self.open.contains_key(&number) {
+                return self.close(cx, number);
+            }
+        }
+    }
+
+    /// Removes the operation, and sends the result of a get to the owners with outdated records (read repair).
+    fn close(&mut self, cx: &mut Context, number: u64) {
+        let Some(operation) = self.open.remove(&number) else { return };
+        self.bytes -= operation.bytes();
+        for rpc in operation.attempts().rpcs() {
+            self.rpcs.remove(&rpc);
+        }
+        for at in operation.timers() {
+            self.timers.remove(&(at, number));
+        }
+        while self.lingering.front().is_some_and(|number| !self.open.contains_key(number)) {
+            self.lingering.pop_front();
+        }
+        let Some((record, stale)) = operation.into_read_repair() else { return };
+        for node in &stale {
+            if *node != cx.me() {
+                let rpc = cx.next_rpc();
+                cx.send(*node, Message::Put { rpc, record: record.clone(), forwarded: true });
+            } else if let Ok(record) = record.clone().validate(cx.wall()) {
+                self.steps.push_local(LocalRequest::Put { record, source: PutSource::ReadRepair });
+            }
+        }
+        cx.event(Event::ReadRepaired { key: record.key, owners: stale.len() });
+    }
+}

@@ -1,0 +1,210 @@
+//! The members that one operation has asked, and the state of each request.
+
+use super::work::Holding;
+use crate::io::{Attempt, Verdict};
+use crate::message::{Refusal, RpcId};
+use chinwag_base::{Moment, NodeId};
+
+#[derive(Debug)]
+struct Entry {
+    /// The part that the client sees.
+    trace: Attempt,
+    sent_at: Moment,
+    late_at: Moment,
+    /// The unanswered request to a peer.
+    rpc: Option<RpcId>,
+    /// The member's answer to a get.
+    holding: Option<Holding>,
+}
+
+/// An operation has up to two *rounds*, such as a get and then a put. Only the current one counts towards the quorum.
+#[derive(Debug)]
+pub(super) struct Attempts {
+    started_at: Moment,
+    /// Ranks below this are owners; the others are stand-ins.
+    owners: usize,
+    entries: Vec<Entry>,
+    /// Index of the current round's first entry.
+    round_start: usize,
+}
+
+/// Changes.
+impl Attempts {
+    pub(super) fn new(now: Moment, owners: usize) -> Self {
+        Attempts { started_at: now, owners, entries: Vec::new(), round_start: 0 }
+    }
+
+    pub(super) fn start_round(&mut self) {
+        self.round_start = self.entries.len();
+    }
+
+    /// Adds an attempt, and returns its index.
+    pub(super) fn add(
+        &mut self,
+        now: Moment,
+        node: NodeId,
+        rank: usize,
+        late_at: Moment,
+        verdict: Verdict,
+    ) -> usize {
+        let trace = Attempt { node, rank, after: now.since(self.started_at), took: None, verdict };
+        self.entries.push(Entry { trace, sent_at: now, late_at, rpc: None, holding: None });
+        self.entries.len() - 1
+    }
+
+    /// Returns the receiver.
+    pub(super) fn mark_sent(&mut self, index: usize, now: Moment, rpc: RpcId, late_at: Moment) -> NodeId {
+        let entry = &mut self.entries[index];
+        (entry.trace.verdict, entry.trace.after) = (Verdict::Waiting, now.since(self.started_at));
+        (entry.sent_at, entry.late_at, entry.rpc) = (now, late_at, Some(rpc));
+        entry.trace.node
+    }
+
+    pub(super) fn mark_answered(
+        &mut self,
+        index: usize,
+        now: Moment,
+        verdict: Verdict,
+        holding: Option<Holding>,
+    ) {
+        let entry = &mut self.entries[index];
+        (entry.trace.verdict, entry.trace.took) = (verdict, Some(now.since(entry.sent_at)));
+        (entry.rpc, entry.holding) = (None, holding);
+    }
+
+    /// Returns the lost request, and whether the member wasn't late yet; `None` if no request was open.
+    pub(super) fn mark_unreachable(&mut self, index: usize) -> Option<(RpcId, bool)> {
+        let entry = &mut self.entries[index];
+        let rpc = entry.rpc.take()?;
+        let before = std::mem::replace(&mut entry.trace.verdict, Verdict::Unreachable);
+        Some((rpc, before == Verdict::Waiting))
+    }
+
+    /// Marks the peers that have exceeded their RTO, and returns their number.
+    pub(super) fn mark_late(&mut self, now: Moment) -> usize {
+        let mut late = 0;
+        for entry in &mut self.entries[self.round_start..] {
+            if entry.trace.verdict == Verdict::Waiting && entry.rpc.is_some() && entry.late_at <= now {
+                entry.trace.verdict = Verdict::Late;
+                late += 1;
+            }
+        }
+        late
+    }
+
+    /// Marks the owners whose answer differs from the merged one.
+    pub(super) fn mark_stale(&mut self, merged: &Holding) {
+        for entry in &mut self.entries {
+            if entry.trace.rank < self.owners
+                && entry.holding.as_ref().is_some_and(|holding| holding != merged)
+            {
+                entry.trace.verdict = Verdict::Stale;
+            }
+        }
+    }
+}
+
+/// All rounds.
+impl Attempts {
+    pub(super) fn total(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn node(&self, index: usize) -> NodeId {
+        self.entries[index].trace.node
+    }
+
+    pub(super) fn sent_at(&self, index: usize) -> Moment {
+        self.entries[index].sent_at
+    }
+
+    pub(super) fn is_current(&self, index: usize) -> bool {
+        index >= self.round_start
+    }
+
+    pub(super) fn trace(&self) -> impl Iterator<Item = &Attempt> {
+        self.entries.iter().map(|entry| &entry.trace)
+    }
+
+    pub(super) fn rpcs(&self) -> impl Iterator<Item = RpcId> + '_ {
+        self.entries.iter().filter_map(|entry| entry.rpc)
+    }
+
+    pub(super) fn timers(&self) -> impl Iterator<Item = Moment> + '_ {
+        self.entries.iter().map(|entry| entry.late_at)
+    }
+
+    /// Indices of the unanswered requests to `peer`.
+    pub(super) fn awaiting(&self, peer: NodeId) -> impl Iterator<Item = usize> + '_ {
+        let entries = self.entries.iter().enumerate();
+        entries
+            .filter(move |(_, entry)| entry.trace.node == peer && entry.rpc.is_some())
+            .map(|(index, _)| index)
+    }
+}
+
+/// The current round.
+impl Attempts {
+    fn round(&self) -> &[Entry] {
+        &self.entries[self.round_start..]
+    }
+
+    pub(super) fn asked(&self) -> usize {
+        self.round().len()
+    }
+
+    pub(super) fn count(&self, verdict: &Verdict) -> usize {
+        self.round().iter().filter(|entry| entry.trace.verdict == *verdict).count()
+    }
+
+    /// Number of members that have answered a get.
+    pub(super) fn answers(&self) -> usize {
+        self.round().iter().filter(|entry| entry.holding.is_some()).count()
+    }
+
+    /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count: otherwise late
+    /// or unreachable owners could be outvoted by members that never received the record.
+    pub(super) fn votes(&self) -> usize {
+        let counts = |entry: &&Entry| match &entry.holding {
+            None => false,
+            Some(Holding::Nothing) => entry.trace.rank < self.owners,
+            Some(Holding::Cell(_) | Holding::Blob) => true,
+        };
+        self.round().iter().filter(counts).count()
+    }
+
+    /// Whether a member that isn't late yet has still to answer.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.count(&Verdict::Waiting) > 0
+    }
+
+    /// Whether any member, late or not, may still answer.
+    pub(super) fn expects_answers(&self) -> bool {
+        self.is_waiting() || self.round().iter().any(|entry| entry.rpc.is_some())
+    }
+
+    pub(super) fn first_refusal(&self) -> Option<Refusal> {
+        self.round().iter().find_map(|entry| match &entry.trace.verdict {
+            Verdict::Refused(why) => Some(why.clone()),
+            _ => None,
+        })
+    }
+
+    /// The unreachable members, each with the index of its attempt.
+    pub(super) fn unreachable(&self) -> impl Iterator<Item = (usize, NodeId)> + '_ {
+        let round = self.trace().enumerate().skip(self.round_start);
+        round
+            .filter(|(_, attempt)| attempt.verdict == Verdict::Unreachable)
+            .map(|(index, attempt)| (index, attempt.node))
+    }
+
+    /// The owners that are late or unreachable, or have refused.
+    pub(super) fn failed_owners(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let has_failed =
+            |verdict: &Verdict| matches!(verdict, Verdict::Late | Verdict::Unreachable | Verdict::Refused(_));
+        let round = self.trace().skip(self.round_start);
+        round
+            .filter(move |attempt| attempt.rank < self.owners && has_failed(&attempt.verdict))
+            .map(|attempt| attempt.node)
+    }
+}

@@ -1,0 +1,108 @@
+//! Timeouts of peers, from their round-trip times (RFC 6298).
+//!
+//! An owner that hasn't answered within its RTO is *late*: the next member in the ranking is asked as well, and the
+//! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs one message.
+
+use chinwag_base::{NodeId, RttEstimator};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The RTO before the first measurement.
+const RTO_INITIAL: Duration = Duration::from_millis(250);
+/// A scheduler's time slice and an fsync on a fast disk.
+const RTO_MIN: Duration = Duration::from_millis(10);
+const RTO_MAX: Duration = Duration::from_secs(2);
+/// RFC 6298's G: minimum allowance for variance, so that the jitter of a steady peer doesn't count as late.
+const GRANULARITY: Duration = Duration::from_millis(5);
+
+/// Puts are measured separately, because they include the peer's disk.
+#[derive(Debug, Default)]
+struct PeerLatency {
+    puts: RttEstimator,
+    gets: RttEstimator,
+}
+
+/// Round-trip times of the connected peers.
+#[derive(Debug, Default)]
+pub(super) struct Latencies {
+    peers: BTreeMap<NodeId, PeerLatency>,
+    /// Peers that have no hint yet.
+    unmeasured: BTreeSet<NodeId>,
+}
+
+impl Latencies {
+    pub(super) fn add(&mut self, peer: NodeId, hint: Option<Duration>) {
+        self.peers.entry(peer).or_default();
+        self.unmeasured.insert(peer);
+        if let Some(rtt) = hint {
+            self.hint(peer, rtt);
+        }
+    }
+
+    pub(super) fn remove(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+        self.unmeasured.remove(&peer);
+    }
+
+    /// Uses an estimate from elsewhere as the first sample.
+    pub(super) fn hint(&mut self, peer: NodeId, rtt: Duration) {
+        if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
+            let unsampled = [puts, gets].into_iter().filter(|estimator| estimator.smoothed().is_none());
+            unsampled.for_each(|estimator| estimator.sample(rtt));
+            self.unmeasured.remove(&peer);
+        }
+    }
+
+    pub(super) fn sample(&mut self, peer: NodeId, is_put: bool, rtt: Duration) {
+        if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
+            if is_put { puts.sample(rtt) } else { gets.sample(rtt) }
+        }
+    }
+
+    pub(super) fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.unmeasured.iter().copied()
+    }
+
+    /// The time without an answer after which the peer is late; `None` if it isn't connected.
+    pub(super) fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {
+        let latency = self.peers.get(peer)?;
+        let estimator = if is_put { latency.puts } else { latency.gets };
+        Some(estimator.rto(GRANULARITY).unwrap_or(RTO_INITIAL).clamp(RTO_MIN, RTO_MAX))
+    }
+
+    /// A sort key for reads: connected peers first, the fastest of them first.
+    pub(super) fn read_order(&self, peer: &NodeId) -> (bool, Duration) {
+        let latency = self.peers.get(peer);
+        (latency.is_none(), latency.and_then(|latency| latency.gets.smoothed()).unwrap_or(Duration::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node;
+
+    const fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn the_timeout_follows_the_round_trip_time_within_its_bounds() {
+        let (far, near) = (node(1), node(2));
+        let mut latencies = Latencies::default();
+        let timeout = |latencies: &Latencies, peer| latencies.timeout(&peer, false).unwrap();
+        latencies.add(far, None);
+        assert_eq!(timeout(&latencies, far), RTO_INITIAL);
+        latencies.sample(far, false, ms(50));
+        assert_eq!(timeout(&latencies, far), ms(150), "RFC 6298: SRTT + 4 * SRTT / 2");
+        (0..30).for_each(|_| latencies.sample(far, false, ms(50)));
+        assert_eq!(latencies.read_order(&far), (false, ms(50)));
+        assert!(timeout(&latencies, far) < ms(60), "a steady peer is soon late: {latencies:?}");
+        latencies.sample(far, false, ms(100));
+        assert!(timeout(&latencies, far) > ms(100), "{latencies:?}");
+        latencies.add(near, Some(Duration::ZERO));
+        assert_eq!(timeout(&latencies, near), RTO_MIN);
+        latencies.sample(near, false, Duration::from_secs(60));
+        assert_eq!(timeout(&latencies, near), RTO_MAX);
+    }
+}

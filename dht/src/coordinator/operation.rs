@@ -1,0 +1,349 @@
+//! One operation: its ranking of members, its quorum, and the decision after each answer.
+
+use super::attempts::Attempts;
+use super::work::{Answer, Holding, Work};
+use super::writer::CellWriter;
+use crate::cell::{Cell, CellError};
+use crate::context::Context;
+use crate::distance::Id;
+use crate::io::{DhtError, Outcome, Reply, RequestId, Verdict};
+use crate::members::Members;
+use crate::record::{Content, Record, RecordKey};
+use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
+use chinwag_base::{Moment, NodeId, WallTime};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Members after the owners that are asked in place of owners that don't answer.
+const STAND_INS_MAX: usize = 4;
+/// Members after the owners that a find asks too, because they may have been owners recently.
+const FIND_EXTRA_MEMBERS: usize = 2;
+/// How long a find waits for late answers. Short, because a person waits for it.
+const FIND_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The receiver of an operation's result.
+#[derive(Debug)]
+pub(super) enum Origin {
+    Client(RequestId),
+    /// The repair of a damaged blob of this node.
+    BlobRepair {
+        key: RecordKey,
+        expires: Option<WallTime>,
+    },
+}
+
+/// The coordinator's next action for an operation.
+pub(super) enum Next {
+    Wait,
+    AskAnother,
+    /// Ask the owners again, for a put.
+    NewRound,
+    Finish(Result<Outcome, DhtError>),
+    Close,
+}
+
+#[derive(Debug)]
+pub(super) struct Operation {
+    /// `None` once it is answered or cancelled.
+    origin: Option<Origin>,
+    work: Work,
+    id: Id,
+    deadline: Moment,
+    /// All members that may be asked, nearest first.
+    ranking: Vec<NodeId>,
+    owners: usize,
+    quorum: usize,
+    /// Whether the quorum is the default, a majority of the owners that are online.
+    is_majority: bool,
+    attempts: Attempts,
+    /// When to close, once the client was answered.
+    close_at: Option<Moment>,
+    /// Its share of the coordinator's memory limit.
+    bytes: usize,
+}
+
+impl Operation {
+    pub(super) fn new(
+        cx: &Context,
+        members: &Members,
+        origin: Origin,
+        work: Work,
+        quorum: Option<usize>,
+        until: Moment,
+    ) -> Result<Self, DhtError> {
+        let id = work.key().id();
+        let ranking = members.placement().nearest(&id, OWNERS_MAX);
+        let owners = cx.config().owners.clamp(1, ranking.len().max(1));
+        if let Some(asked) = quorum.filter(|quorum| *quorum > owners || *quorum == 0) {
+            return Err(DhtError::Quorum { asked, owners });
+        }
+        Ok(Operation {
+            origin: Some(origin),
+            id,
+            deadline: if work.is_find() { until.min(cx.now() + FIND_TIMEOUT) } else { until },
+            ranking,
+            owners,
+            quorum: quorum.unwrap_or(owners / 2 + 1),
+            is_majority: quorum.is_none(),
+            attempts: Attempts::new(cx.now(), owners),
+            close_at: None,
+            bytes: RECORD_OVERHEAD_BYTES + work.bytes(0),
+            work,
+        })
+    }
+
+    pub(super) fn work(&self) -> &Work {
+        &self.work
+    }
+
+    pub(super) fn attempts(&self) -> &Attempts {
+        &self.attempts
+    }
+
+    pub(super) fn attempts_mut(&mut self) -> &mut Attempts {
+        &mut self.attempts
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn deadline(&self) -> Moment {
+        self.deadline
+    }
+
+    pub(super) fn close_at(&self) -> Option<Moment> {
+        self.close_at
+    }
+
+    pub(super) fn is_answered(&self) -> bool {
+        self.close_at.is_some()
+    }
+
+    pub(super) fn timers(&self) -> impl Iterator<Item = Moment> + '_ {
+        self.attempts.timers().chain([self.deadline]).chain(self.close_at)
+    }
+
+    pub(super) fn take_origin(&mut self) -> Option<Origin> {
+        self.origin.take()
+    }
+}
+
+/// Asking members.
+impl Operation {
+    /// Number of members that a round asks at once.
+    pub(super) fn fan_out(&self) -> usize {
+        match &self.work {
+            // Other owners follow if this one has nothing, or is late.
+            Work::Get { key: RecordKey::Blob(_), .. } => 1,
+            Work::Find { .. } => self.members_max(),
+            Work::Get { .. } | Work::Put { .. } => self.owners,
+        }
+    }
+
+    /// Number of members that a round asks at most.
+    fn members_max(&self) -> usize {
+        let extra = if self.work.is_find() { FIND_EXTRA_MEMBERS } else { STAND_INS_MAX };
+        self.ranking.len().min(self.owners + extra)
+    }
+
+    /// Sets the order in which a get of a blob asks the owners.
+    pub(super) fn order_blob_owners<K: Ord>(&mut self, key: impl Fn(&NodeId) -> K) {
+        if self.work.is_blob_get() {
+            self.ranking[..self.owners].sort_by_key(key);
+        }
+    }
+
+    pub(super) fn next_member(&self) -> Option<NodeId> {
+        self.ranking[..self.members_max()].get(self.attempts.asked()).copied()
+    }
+
+    /// Returns the index of the new attempt.
+    pub(super) fn add_attempt(
+        &mut self,
+        cx: &Context,
+        members: &Members,
+        node: NodeId,
+        late_at: Moment,
+        is_reachable: bool,
+    ) -> usize {
+        // Not its index in the ranking, because a blob's owners are reordered.
+        let rank = members.placement().rank(&self.id, &node).unwrap_or(self.ranking.len());
+        let verdict = if is_reachable { Verdict::Waiting } else { Verdict::Unreachable };
+        self.attempts.add(cx.now(), node, rank, late_at, verdict)
+    }
+
+    pub(super) fn on_answer(&mut self, cx: &Context, index: usize, answer: Answer) {
+        let (verdict, holding) = self.work.merge(self.id, answer, cx.wall());
+        self.attempts.mark_answered(index, cx.now(), verdict, holding);
+        // Counted towards the limit, so that concurrent reads of large cells stay bounded.
+        if !self.is_answered() {
+            self.bytes = self.bytes.max(self.work.bytes(self.attempts.total()));
+        }
+    }
+}
+
+/// Quorums.
+impl Operation {
+    /// Lowers a default quorum to `majority`. Returns whether it was higher.
+    pub(super) fn lower_quorum(&mut self, majority: usize) -> bool {
+        let is_higher = self.is_majority && !self.is_answered() && self.quorum > majority;
+        if is_higher {
+            self.quorum = majority;
+        }
+        is_higher
+    }
+
+    /// Decides the next action from the answers so far.
+    pub(super) fn advance(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+        if self.is_answered() {
+            return if self.attempts.expects_answers() { Next::Wait } else { Next::Close };
+        }
+        match &self.work {
+            Work::Put { .. } => self.advance_put(cx, writer),
+            Work::Get { key: RecordKey::Blob(_), found, .. } => self.advance_blob_get(found.clone()),
+            Work::Get { .. } => self.advance_cell_get(cx, writer),
+            // This node answers itself at once, before the others were asked.
+            Work::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
+                Next::Wait
+            }
+            Work::Find { .. } => Next::Finish(Ok(Outcome::Traced)),
+        }
+    }
+
+    fn advance_put(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+        let holders = self.attempts.count(&Verdict::Stored);
+        if holders < self.quorum {
+            return self.without_quorum();
+        }
+        let Work::Put { record, retry, siblings } = &mut self.work else { return Next::Wait };
+        let (key, siblings) = (record.key.clone(), std::mem::take(siblings));
+        writer.observe(cx, &siblings);
+        // The owners had a value that this put hadn't seen: a new write with a higher timestamp replaces the older values
+        // and is the one shown.
+        if let (Some(edit), RecordKey::Cell(name), Some(delta)) = (retry.take(), &key, record.content.cell())
+            && siblings.has_unseen_by(delta)
+            && let Ok(record) = writer.write(cx, name, &siblings.older_than(delta), &edit)
+        {
+            return self.start_put_round(record);
+        }
+        Next::Finish(Ok(Outcome::Stored { key, holders, owners: self.owners }))
+    }
+
+    fn advance_cell_get(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+        if self.attempts.votes() < self.quorum {
+            return self.without_quorum();
+        }
+        let Work::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else { return Next::Wait };
+        // "Not found" is final only once all members that are on time have answered.
+        if found.is_none() && self.attempts.is_waiting() {
+            return Next::Wait;
+        }
+        let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
+        writer.remember(self.id, &cell);
+        match then.take().map(|edit| writer.write(cx, key, &cell, &edit)) {
+            Some(Ok(record)) => self.start_put_round(record),
+            Some(Err(why)) => Next::Finish(Err(why)),
+            None => Next::Finish(Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone())))),
+        }
+    }
+
+    fn advance_blob_get(&self, found: Option<Record>) -> Next {
+        let answers = self.attempts.answers();
+        if found.is_some() {
+            Next::Finish(Ok(Outcome::Found(found)))
+        } else if self.attempts.is_waiting() {
+            Next::Wait
+        } else if self.next_member().is_some() {
+            Next::AskAnother
+        } else if answers == self.attempts.asked() || answers > 0 && !self.attempts.expects_answers() {
+            Next::Finish(Ok(Outcome::Found(None)))
+        } else {
+            self.without_quorum()
+        }
+    }
+
+    fn start_put_round(&mut self, record: Record) -> Next {
+        self.attempts.start_round();
+        self.work = Work::put(record, None);
+        Next::NewRound
+    }
+
+    /// Waits for more answers, asks a stand-in, or fails after a refusal.
+    fn without_quorum(&self) -> Next {
+        if self.attempts.expects_answers() {
+            Next::Wait
+        } else if self.next_member().is_some() {
+            Next::AskAnother
+        } else {
+            // Without a refusal, an unreachable member may still connect before the deadline.
+            self.attempts
+                .first_refusal()
+                .map_or(Next::Wait, |why| Next::Finish(Err(DhtError::Refused { why })))
+        }
+    }
+
+    /// The result at the deadline.
+    pub(super) fn timeout_result(&self) -> Result<Outcome, DhtError> {
+        let (answered, needed) = match &self.work {
+            Work::Find { .. } => return Ok(Outcome::Traced),
+            Work::Put { .. } => (self.attempts.count(&Verdict::Stored), self.quorum),
+            Work::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum),
+            Work::Get { key: RecordKey::Blob(_), .. } => (self.attempts.answers(), self.attempts.asked()),
+        };
+        Err(DhtError::Timeout { answered, needed })
+    }
+}
+
+/// Results.
+impl Operation {
+    /// Marks the operation as answered, and returns the reply.
+    pub(super) fn finish(
+        &mut self,
+        members: &Members,
+        result: Result<Outcome, DhtError>,
+        close_at: Moment,
+    ) -> Reply {
+        let unasked = self.unasked(members, &result);
+        self.close_at = Some(close_at);
+        if let Work::Put { record, .. } = &mut self.work {
+            // Late answers only matter for the round-trip times.
+            record.content = Content::Cell(Cell::new());
+            self.bytes = 0;
+        }
+        self.mark_stale();
+        Reply { result, trace: self.attempts.trace().cloned().collect(), unasked }
+    }
+
+    /// If `result` is a miss: the members that may hold the record and haven't answered.
+    fn unasked(&self, members: &Members, result: &Result<Outcome, DhtError>) -> Vec<NodeId> {
+        let is_miss = match result {
+            Ok(Outcome::Found(found)) => found.is_none(),
+            Ok(Outcome::Traced) => self.attempts.count(&Verdict::Holds) == 0,
+            Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+            _ => false,
+        };
+        if !is_miss {
+            return Vec::new();
+        }
+        // An owner that is on time wasn't needed: a quorum has already returned a tombstone.
+        let unasked: BTreeSet<NodeId> =
+            self.attempts.failed_owners().chain(members.absent_holders()).collect();
+        unasked.into_iter().collect()
+    }
+
+    fn mark_stale(&mut self) {
+        if let Work::Get { found: Some(found), .. } = &self.work {
+            self.attempts.mark_stale(&Holding::of(found));
+        }
+    }
+
+    /// The merged record of a get, and the owners that lack it; `None` if there are none.
+    pub(super) fn into_read_repair(mut self) -> Option<(Record, Vec<NodeId>)> {
+        self.mark_stale();
+        let Work::Get { found: Some(record), .. } = self.work else { return None };
+        let stale = self.attempts.trace().filter(|attempt| attempt.verdict == Verdict::Stale);
+        let stale: Vec<NodeId> = stale.map(|attempt| attempt.node).collect();
+        (!stale.is_empty()).then_some((record, stale))
+    }
+}

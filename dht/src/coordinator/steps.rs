@@ -1,0 +1,54 @@
+//! The coordinator's pending steps.
+
+use crate::context::AttemptId;
+use crate::distance::Id;
+use crate::message::Want;
+use crate::owner::PutSource;
+use crate::record::ValidRecord;
+
+/// A request of the coordinator to this node's own store.
+#[derive(Debug)]
+pub(crate) enum LocalRequest {
+    Put { record: ValidRecord, source: PutSource },
+    Get { attempt: AttemptId, id: Id, want: Want },
+}
+
+/// A unit of work. The numbers are those of operations, which may have closed since.
+#[derive(Debug)]
+pub(super) enum Step {
+    Local(Box<LocalRequest>),
+    /// Ask the next member in the ranking.
+    AskNext(u64),
+    /// Check the quorum.
+    Advance(u64),
+    /// The request was lost.
+    Unreachable(AttemptId),
+    /// Set a timer to repeat lost requests.
+    RetryLater(u64),
+    RunTimers,
+    Close(u64),
+}
+
+/// A depth-first queue: steps pushed together run in that order, and before all older ones. So the consequences of a step
+/// are complete before the next one starts.
+#[derive(Debug, Default)]
+pub(super) struct Steps {
+    /// Pushed since the last `pop`.
+    new: Vec<Step>,
+    stack: Vec<Step>,
+}
+
+impl Steps {
+    pub(super) fn push(&mut self, step: Step) {
+        self.new.push(step);
+    }
+
+    pub(super) fn push_local(&mut self, request: LocalRequest) {
+        self.push(Step::Local(Box::new(request)));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Step> {
+        self.stack.extend(self.new.drain(..).rev());
+        self.stack.pop()
+    }
+}

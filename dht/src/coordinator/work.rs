@@ -1,0 +1,145 @@
+//! The kinds of operation, and the merging of the owners' answers into each.
+
+use crate::cell::{Cell, Edit};
+use crate::distance::Id;
+use crate::index_entry::IndexEntry;
+use crate::io::Verdict;
+use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
+use crate::record::{Content, Record, RecordError, RecordKey};
+use chinwag_base::WallTime;
+
+/// A client's edit of a cell, with the expiry of the new value.
+pub(super) type TimedEdit = (Edit, Option<WallTime>);
+
+/// The current round of an operation.
+#[derive(Debug)]
+pub(super) enum Work {
+    Put {
+        record: Record,
+        /// The edit of a register, in case the put must be repeated.
+        retry: Option<TimedEdit>,
+        /// Other values that the owners reported.
+        siblings: Cell,
+    },
+    Get {
+        key: RecordKey,
+        /// The edit that follows once the current state is known.
+        then: Option<TimedEdit>,
+        /// The join of the answers so far.
+        found: Option<Record>,
+    },
+    Find {
+        key: RecordKey,
+    },
+}
+
+/// A member's answer.
+#[derive(Debug)]
+pub(super) enum Answer {
+    Put(PutResult),
+    Get(GetResult),
+}
+
+/// A member's copy of the record.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Holding {
+    Nothing,
+    Cell(Cell),
+    Blob,
+}
+
+impl Holding {
+    pub(super) fn of(record: &Record) -> Self {
+        record.content.cell().cloned().map_or(Holding::Blob, Holding::Cell)
+    }
+}
+
+impl Work {
+    pub(super) fn put(record: Record, retry: Option<TimedEdit>) -> Self {
+        Work::Put { record, retry, siblings: Cell::new() }
+    }
+
+    pub(super) fn key(&self) -> &RecordKey {
+        match self {
+            Work::Put { record: Record { key, .. }, .. } | Work::Get { key, .. } | Work::Find { key } => key,
+        }
+    }
+
+    pub(super) fn is_put(&self) -> bool {
+        matches!(self, Work::Put { .. })
+    }
+
+    pub(super) fn is_blob_get(&self) -> bool {
+        matches!(self, Work::Get { key: RecordKey::Blob(_), .. })
+    }
+
+    pub(super) fn is_find(&self) -> bool {
+        matches!(self, Work::Find { .. })
+    }
+
+    /// The message to each member that is asked.
+    pub(super) fn request(&self, rpc: RpcId) -> Message {
+        match self {
+            Work::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
+            Work::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },
+            Work::Find { key } => Message::Get { rpc, key: key.clone(), want: Want::Digest },
+        }
+    }
+
+    /// Approximate memory of the records, once `attempts` members have answered.
+    pub(super) fn bytes(&self, attempts: usize) -> usize {
+        match self {
+            Work::Put { record, siblings, .. } => record.content.len() + siblings.weight(),
+            Work::Get { found: Some(record), .. } => record.content.len() * attempts,
+            Work::Get { .. } | Work::Find { .. } => 0,
+        }
+    }
+
+    /// Merges an answer about the record `id`. Returns the member's verdict, and its copy if it has answered a get.
+    pub(super) fn merge(&mut self, id: Id, answer: Answer, wall: WallTime) -> (Verdict, Option<Holding>) {
+        match answer {
+            Answer::Put(PutResult::Refused(why)) | Answer::Get(GetResult::Refused(why)) => {
+                (Verdict::Refused(why), None)
+            }
+            Answer::Put(result) => {
+                if let (PutResult::Merged(record), Work::Put { siblings, .. }) = (result, self)
+                    && record.key.id() == id
+                    && let Ok(record) = record.validate(wall)
+                    && let Content::Cell(cell) = &record.content
+                {
+                    // Too large to join: then it isn't replaced and stays beside the new value.
+                    let _full = siblings.join(cell);
+                }
+                (Verdict::Stored, None)
+            }
+            Answer::Get(GetResult::Digest(_)) => (Verdict::Holds, Some(Holding::Blob)),
+            Answer::Get(GetResult::Absent) => (Verdict::Absent, Some(Holding::Nothing)),
+            Answer::Get(GetResult::Record(record)) => match (record.validate(wall), self) {
+                (Ok(record), Work::Get { found, .. }) if record.key.id() == id => {
+                    let (holding, record) = (Holding::of(&record), record.into_record());
+                    let verdict = if record.is_tombstone() { Verdict::Deleted } else { Verdict::Holds };
+                    *found = Some(match found.take() {
+                        Some(before) => join(before.clone(), record, wall).unwrap_or(before),
+                        None => record,
+                    });
+                    (verdict, Some(holding))
+                }
+                (Ok(record), Work::Find { .. }) if record.key.id() == id && record.is_tombstone() => {
+                    (Verdict::Deleted, Some(Holding::Nothing))
+                }
+                // It has just expired, by one clock or the other.
+                (Err(RecordError::Expired { .. }), _) => (Verdict::Absent, Some(Holding::Nothing)),
+                (Err(why), _) => (Verdict::Refused(Refusal::Record(Text::new(why.to_string()))), None),
+                // Not the requested record.
+                (Ok(_), _) => (Verdict::Absent, None),
+            },
+        }
+    }
+}
+
+/// The join of two records of one key; `None` if one has expired or the result is too large.
+fn join(ours: Record, theirs: Record, wall: WallTime) -> Option<Record> {
+    let (mut ours, blob) = IndexEntry::of(ours.validate(wall).ok()?);
+    ours.join(&IndexEntry::of(theirs.validate(wall).ok()?).0).ok()?;
+    ours.to_record(blob)
+}

@@ -1,0 +1,190 @@
+//! The hand-off to one owner: offers its records page by page, and sends the ones that it reports missing.
+
+use crate::context::{Context, LoadPurpose};
+use crate::distance::Id;
+use crate::event::Event;
+use crate::members::Members;
+use crate::message::{GetResult, Message, Offered, PutResult, Refusal, RpcId};
+use crate::owner::Store;
+use crate::record::Record;
+use chinwag_base::limits::{HAND_OFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
+use chinwag_base::{Digest, Moment, NodeId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// A session without progress for this time is abandoned until the next comparison.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's quota or
+/// by a clock difference, and must not block the other records.
+const REFUSALS_MAX: usize = 16;
+
+/// The result of handing off one record.
+pub(super) enum PutOutcome {
+    /// The owner holds this version durably.
+    Stored(Id, Digest),
+    /// The owner refused this record, and may accept others.
+    RecordRefused,
+    /// The owner accepts no records for now.
+    OwnerFull,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    peer: NodeId,
+    /// All records up to here were offered.
+    cursor: Option<Id>,
+    offered_all: bool,
+    /// The unanswered offer.
+    offer: Option<(RpcId, Vec<(Id, Digest)>)>,
+    /// Records that the peer has requested, and that are neither loading nor sent yet.
+    missing: VecDeque<Id>,
+    loading: BTreeSet<Id>,
+    sent: BTreeMap<RpcId, (Id, Digest)>,
+    /// Number of records that the peer has acknowledged.
+    stored: usize,
+    /// Consecutive records refused for a reason other than space.
+    refusals: usize,
+    last_progress: Moment,
+}
+
+impl Session {
+    pub(super) fn new(peer: NodeId, now: Moment) -> Self {
+        Session {
+            peer,
+            cursor: None,
+            offered_all: false,
+            offer: None,
+            missing: VecDeque::new(),
+            loading: BTreeSet::new(),
+            sent: BTreeMap::new(),
+            stored: 0,
+            refusals: 0,
+            last_progress: now,
+        }
+    }
+
+    pub(super) fn times_out_at(&self) -> Moment {
+        self.last_progress + IDLE_TIMEOUT
+    }
+
+    /// Whether the last offer is finished and the next one is due.
+    pub(super) fn is_between_offers(&self) -> bool {
+        self.offer.is_none() && self.missing.is_empty() && self.in_flight() == 0
+    }
+
+    pub(super) fn last_rpc(&self) -> Option<RpcId> {
+        self.sent.keys().next_back().copied().max(self.offer.as_ref().map(|(rpc, _)| *rpc))
+    }
+
+    fn in_flight(&self) -> usize {
+        self.loading.len() + self.sent.len()
+    }
+
+    /// Sends the next offer or the next missing records. Returns false once the session is finished.
+    pub(super) fn advance(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
+        if !self.is_between_offers() {
+            self.send_missing(cx, store);
+        } else if !self.offered_all {
+            self.send_offer(cx, members, store);
+        } else {
+            if self.stored > 0 {
+                cx.event(Event::HandedOff { to: self.peer, records: self.stored });
+            }
+            return false;
+        }
+        true
+    }
+
+    /// Scans one page of the store, and offers the records in it that the peer owns.
+    fn send_offer(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        let page = SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
+        let (mut scanned, mut offered) = (0, Vec::new());
+        for (id, _, digest) in store.after(self.cursor).take(page) {
+            scanned += 1;
+            self.cursor = Some(*id);
+            if members.owners(id).contains(&self.peer) {
+                offered.push((*id, digest));
+            }
+        }
+        self.offered_all = scanned < page;
+        self.last_progress = cx.now();
+        if !offered.is_empty() {
+            let rpc = cx.next_rpc();
+            self.offer = Some((rpc, offered.clone()));
+            cx.send(
+                self.peer,
+                Message::Offer { rpc, records: Offered(offered), leaving: members.is_leaving() },
+            );
+        }
+    }
+
+    /// Handles the answer to an offer. Returns the offered records that the peer already holds; `None` for an unknown `rpc`.
+    pub(super) fn on_missing(
+        &mut self,
+        now: Moment,
+        rpc: RpcId,
+        positions: &[u16],
+    ) -> Option<Vec<(Id, Digest)>> {
+        let (_, offered) = self.offer.take_if(|(offer, _)| *offer == rpc)?;
+        self.last_progress = now;
+        let positions: BTreeSet<u16> = positions.iter().copied().collect();
+        let (missing, present): (Vec<_>, Vec<_>) = offered
+            .into_iter()
+            .enumerate()
+            .partition(|(position, _)| positions.contains(&(*position as u16)));
+        self.missing = missing.into_iter().map(|(_, (id, _))| id).collect();
+        Some(present.into_iter().map(|(_, record)| record).collect())
+    }
+
+    /// Sends missing records, a few at a time.
+    fn send_missing(&mut self, cx: &mut Context, store: &Store) {
+        while self.in_flight() < HAND_OFF_RECORDS_MAX
+            && cx.can_load()
+            && let Some(id) = self.missing.pop_front()
+        {
+            // It may have expired since the offer.
+            let Some(entry) = store.get(&id, cx.wall()) else { continue };
+            match entry.to_record(None) {
+                Some(record) => self.send_record(cx, store, id, record),
+                None => {
+                    self.loading.insert(id);
+                    cx.load(id, LoadPurpose::HandOff { to: self.peer });
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_loaded(&mut self, cx: &mut Context, store: &Store, id: Id, blob: GetResult) {
+        if self.loading.remove(&id)
+            && let GetResult::Record(record) = blob
+        {
+            self.send_record(cx, store, id, record);
+        }
+    }
+
+    fn send_record(&mut self, cx: &mut Context, store: &Store, id: Id, mut record: Record) {
+        let rpc = cx.next_rpc();
+        let Some((entry, digest)) = store.get(&id, cx.wall()).zip(store.digest(&id)) else { return };
+        record.ttl_ms = entry.retention.left_ms(cx.uptime());
+        self.sent.insert(rpc, (id, digest));
+        cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
+    }
+
+    /// Returns `None` for an unknown `rpc`.
+    pub(super) fn on_put_reply(&mut self, now: Moment, rpc: RpcId, result: &PutResult) -> Option<PutOutcome> {
+        let (id, digest) = self.sent.remove(&rpc)?;
+        self.last_progress = now;
+        Some(match result {
+            PutResult::Refused(Refusal::Record(_)) if self.refusals + 1 < REFUSALS_MAX => {
+                self.refusals += 1;
+                PutOutcome::RecordRefused
+            }
+            PutResult::Refused(_) => PutOutcome::OwnerFull,
+            PutResult::Durable | PutResult::Merged(_) => {
+                self.stored += 1;
+                self.refusals = 0;
+                PutOutcome::Stored(id, digest)
+            }
+        })
+    }
+}

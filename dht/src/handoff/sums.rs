@@ -1,0 +1,107 @@
+//! Per member, the number of records that it shares with this node, and the sum of their digests.
+
+use crate::distance::Id;
+use crate::owner::{DigestChange, Store};
+use chinwag_base::limits::SCAN_RECORDS_MAX;
+use chinwag_base::{Digest, Moment, NodeId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Delay between a change of the placement and the recount, because members often join and leave in bursts.
+const RECOUNT_DELAY: Duration = Duration::from_millis(500);
+
+/// Number of shared records, and the sum of their digests.
+pub(super) type Sum = (u64, Digest);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The placement has changed, and a recount starts at this time.
+    Outdated { recount_at: Moment },
+    /// The sums cover the records up to `cursor`.
+    Recounting { cursor: Option<Id> },
+    /// The sums cover all records.
+    Ready,
+}
+
+#[derive(Debug)]
+pub(super) struct Sums {
+    sums: BTreeMap<NodeId, Sum>,
+    state: State,
+}
+
+impl Default for Sums {
+    fn default() -> Self {
+        Sums { sums: BTreeMap::new(), state: State::Recounting { cursor: None } }
+    }
+}
+
+impl Sums {
+    pub(super) fn is_ready(&self) -> bool {
+        self.state == State::Ready
+    }
+
+    pub(super) fn shared_with(&self, member: &NodeId) -> Sum {
+        self.sums.get(member).copied().unwrap_or_default()
+    }
+
+    /// The members that share at least one record with this node.
+    pub(super) fn sharing_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.sums.iter().filter(|(_, (records, _))| *records > 0).map(|(member, _)| *member)
+    }
+
+    /// Whether the record is counted, so that a change of it must be applied to the sums.
+    pub(super) fn covers(&self, id: Id) -> bool {
+        match self.state {
+            State::Outdated { .. } => false,
+            State::Recounting { cursor } => cursor.is_some_and(|cursor| id <= cursor),
+            State::Ready => true,
+        }
+    }
+
+    pub(super) fn update(&mut self, member: NodeId, change: DigestChange) {
+        let (records, digest) = self.sums.entry(member).or_default();
+        if let Some(before) = change.before {
+            *records = records.saturating_sub(1);
+            *digest -= before;
+        }
+        if let Some(after) = change.after {
+            *records += 1;
+            *digest += after;
+        }
+    }
+
+    pub(super) fn invalidate(&mut self, now: Moment) {
+        self.state = State::Outdated { recount_at: now + RECOUNT_DELAY };
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        match self.state {
+            State::Outdated { recount_at } => Some(recount_at),
+            State::Recounting { .. } => Some(Moment::ZERO),
+            State::Ready => None,
+        }
+    }
+
+    /// Returns whether it has reset the sums.
+    pub(super) fn start_recount_if_due(&mut self, now: Moment) -> bool {
+        let is_due = matches!(self.state, State::Outdated { recount_at } if recount_at <= now);
+        if is_due {
+            *self = Sums::default();
+        }
+        is_due
+    }
+
+    /// Advances a running recount, and returns the records that the caller must add.
+    pub(super) fn next_slice(&mut self, store: &Store) -> Option<Vec<DigestChange>> {
+        let State::Recounting { cursor } = self.state else { return None };
+        let records = store.after(cursor).take(SCAN_RECORDS_MAX);
+        let slice: Vec<DigestChange> = records
+            .map(|(id, _, digest)| DigestChange { id: *id, before: None, after: Some(digest) })
+            .collect();
+        self.state = match slice.last() {
+            Some(last) if slice.len() == SCAN_RECORDS_MAX => State::Recounting { cursor: Some(last.id) },
+            _ => State::Ready,
+        };
+        Some(slice)
+    }
+}

@@ -1,0 +1,212 @@
+//! The members and connected peers, their roles, and the placement that results from them. The other parts only read this.
+
+use crate::context::Context;
+use crate::distance::Id;
+use crate::io::{Member, Output};
+use crate::placement::Placement;
+use crate::record::{Content, Record};
+use chinwag_base::{NodeId, Role};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A connected peer.
+#[derive(Debug, Clone, Default)]
+struct Peer {
+    /// Its role by the grant that admission has verified.
+    role: Role,
+    /// Whether it has announced on this connection that it is leaving.
+    is_leaving: bool,
+}
+
+pub(crate) struct Members {
+    me: NodeId,
+    /// See [`Input::Leaving`](crate::Input::Leaving).
+    is_leaving: bool,
+    owners_per_record: usize,
+    members: BTreeMap<NodeId, Member>,
+    peers: BTreeMap<NodeId, Peer>,
+    /// See [`Input::Writers`](crate::Input::Writers).
+    writers: BTreeSet<NodeId>,
+    /// The members that can own records.
+    placement: Placement,
+}
+
+/// Changes.
+impl Members {
+    /// This node alone.
+    pub(crate) fn new(me: NodeId, owners_per_record: usize) -> Self {
+        let alone = Member { node: me, alive: true, suspect: false, role: Role::Member, rtt: None };
+        Members {
+            me,
+            is_leaving: false,
+            owners_per_record,
+            members: [(me, alone)].into(),
+            peers: BTreeMap::new(),
+            writers: BTreeSet::new(),
+            placement: [me].into_iter().collect(),
+        }
+    }
+
+    /// Adds or replaces members, and removes others. Returns whether the placement has changed.
+    pub(crate) fn update(&mut self, members: Vec<Member>, removed: &[NodeId]) -> bool {
+        let mut has_changed = false;
+        for member in members {
+            let (node, could_own) = (member.node, self.can_own(&member.node));
+            self.members.insert(node, member);
+            has_changed |= self.update_placement(node, could_own);
+        }
+        for node in removed {
+            let could_own = self.can_own(node);
+            self.members.remove(node);
+            has_changed |= self.update_placement(*node, could_own);
+        }
+        has_changed
+    }
+
+    pub(crate) fn set_rtt(&mut self, node: NodeId, rtt: Duration) {
+        if let Some(member) = self.members.get_mut(&node) {
+            member.rtt = Some(rtt);
+        }
+    }
+
+    pub(crate) fn set_writers(&mut self, writers: BTreeSet<NodeId>) {
+        self.writers = writers;
+    }
+
+    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role) {
+        self.peers.entry(peer).or_default().role = role;
+    }
+
+    pub(crate) fn remove_peer(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+    }
+
+    pub(crate) fn set_peer_role(&mut self, peer: NodeId, role: Role) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.role = role;
+        }
+    }
+
+    /// Records whether this node is leaving. Returns whether that is a change.
+    pub(crate) fn set_leaving(&mut self, is_leaving: bool) -> bool {
+        let could_own = self.can_own(&self.me);
+        let was_leaving = std::mem::replace(&mut self.is_leaving, is_leaving);
+        self.update_placement(self.me, could_own);
+        was_leaving != is_leaving
+    }
+
+    /// Records whether a connected peer is leaving. Returns whether the placement has changed.
+    pub(crate) fn set_peer_leaving(&mut self, node: NodeId, is_leaving: bool) -> bool {
+        let could_own = self.can_own(&node);
+        let Some(peer) = self.peers.get_mut(&node) else { return false };
+        peer.is_leaving = is_leaving;
+        self.update_placement(node, could_own)
+    }
+
+    /// Returns whether the placement has changed. Computing a position takes a hash, so unchanged members are skipped.
+    fn update_placement(&mut self, node: NodeId, could_own: bool) -> bool {
+        match (could_own, self.can_own(&node)) {
+            (false, true) => self.placement.insert(node),
+            (true, false) => self.placement.remove(&node),
+            _ => false,
+        }
+    }
+}
+
+/// Members, peers and owners.
+impl Members {
+    pub(crate) fn me(&self) -> NodeId {
+        self.me
+    }
+
+    pub(crate) fn get(&self, node: &NodeId) -> Option<&Member> {
+        self.members.get(node)
+    }
+
+    /// All members, online or not.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.keys().copied()
+    }
+
+    /// The connected peers.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.peers.keys().copied()
+    }
+
+    pub(crate) fn is_connected(&self, node: &NodeId) -> bool {
+        self.peers.contains_key(node)
+    }
+
+    /// Whether this node is leaving.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    pub(crate) fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
+    /// The owners of a record, nearest first.
+    pub(crate) fn owners(&self, id: &Id) -> Vec<NodeId> {
+        self.placement.nearest(id, self.owners_per_record)
+    }
+
+    /// Whether a member can own records: it is online, may write, and isn't leaving. This node is always online.
+    pub(crate) fn can_own(&self, node: &NodeId) -> bool {
+        let is_available = if *node == self.me {
+            !self.is_leaving
+        } else {
+            self.members.get(node).is_some_and(|member| member.alive)
+                && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
+        };
+        is_available && !self.is_reader(node)
+    }
+
+    /// See [`Dht::absent_holders`](crate::Dht::absent_holders).
+    pub(crate) fn absent_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.ids().filter(|node| !self.is_reader(node) && !self.can_own(node))
+    }
+
+    /// Requests a connection to a possible owner, unless there is one. In a full mesh it is being dialled already.
+    pub(crate) fn request_connection(&self, cx: &mut Context, peer: NodeId) {
+        if !self.is_connected(&peer) && self.can_own(&peer) {
+            cx.output(Output::Connect { peer });
+        }
+    }
+}
+
+/// Write permissions. They apply to the author of each part of a record, whichever peer sends it.
+impl Members {
+    pub(crate) fn is_reader(&self, node: &NodeId) -> bool {
+        self.role_of(node) == Some(Role::Reader)
+    }
+
+    /// A connected peer that is not known as a member yet has the role that admission verified.
+    fn role_of(&self, node: &NodeId) -> Option<Role> {
+        let member = self.members.get(node).map(|member| member.role);
+        member.or_else(|| self.peers.get(node).map(|peer| peer.role))
+    }
+
+    /// Whether a part that `author` has signed is accepted from `peer`. All decisions about an author's rights are made here.
+    ///
+    /// Most unknown authors are former members, whose values stay valid, or new ones, whose record hasn't arrived. Their values
+    /// are accepted from peers that may write themselves, and so are those of a reader that once could write.
+    fn may_write(&self, author: &NodeId, peer: &NodeId) -> bool {
+        match self.role_of(author) {
+            Some(role) if role.may_write() => true,
+            Some(_) if !self.writers.contains(author) => false,
+            _ => self.role_of(peer).is_some_and(Role::may_write),
+        }
+    }
+
+    /// A peer's record without the parts whose authors may not write; `None` if nothing is left. A blob has no author.
+    pub(crate) fn strip_unauthorized(&self, mut record: Record, from: &NodeId) -> Option<Record> {
+        if let Content::Cell(cell) = &mut record.content {
+            cell.retain(|author| self.may_write(author, from));
+            if cell.is_empty() {
+                return None;
+            }
+        }
+        Some(record)
+    }
+}

@@ -1,0 +1,316 @@
+//! The owner's side of the DHT: stores records durably, serves gets, and deletes expired records.
+//!
+//! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are missing is *damaged*:
+//! it is removed from the index, so that this node doesn't claim to hold it, fetched from the other owners, and written again.
+
+mod commit;
+mod expiry;
+mod store;
+
+pub(crate) use commit::{Completion, PutSource};
+pub use expiry::Ages;
+pub(crate) use store::DigestChange;
+pub use store::{Change, PutError, Store, StoreLimits, Usage};
+
+use crate::cell::Cell;
+use crate::context::{AttemptId, Context, LoadPurpose};
+use crate::distance::Id;
+use crate::event::Event;
+use crate::index_entry::IndexEntry;
+use crate::io::BatchId;
+use crate::members::Members;
+use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
+use crate::record::{Record, RecordKey, ValidRecord};
+use chinwag_base::limits::SCAN_RECORDS_MAX;
+use chinwag_base::{BlobHash, Moment, NodeId, Uptime, WallTime};
+use commit::Commits;
+use expiry::Expiry;
+use std::sync::Arc;
+
+/// A blob that failed its check and was removed from the index.
+pub(crate) struct DamagedBlob {
+    pub(crate) key: RecordKey,
+    pub(crate) expires: Option<WallTime>,
+    pub(crate) change: DigestChange,
+}
+
+pub(crate) struct Owner {
+    store: Store,
+    commits: Commits,
+    expiry: Expiry,
+    scrub_at: Moment,
+    /// The last record that the scrub has visited.
+    scrub_cursor: Option<Id>,
+}
+
+impl Owner {
+    pub(crate) fn new(cx: &Context, recovered: Vec<IndexEntry>, scrub_at: Moment) -> Self {
+        let (mut store, mut commits) = (Store::new(cx.config().limits), Commits::default());
+        for mut entry in recovered {
+            let was_unsigned = entry.sign(cx.signer());
+            let id = store.recover(entry, was_unsigned);
+            if was_unsigned {
+                commits.enqueue(id);
+            }
+        }
+        Owner { store, commits, expiry: Expiry::new(cx.now()), scrub_at, scrub_cursor: None }
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    pub(crate) fn set_uptime(&mut self, uptime: Uptime) {
+        self.store.set_uptime(uptime);
+    }
+
+    pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
+        let scrub = (self.store.usage().blob_bytes > 0).then_some(self.scrub_at);
+        scrub.into_iter().chain(self.expiry.next_deadline(cx, &self.store)).min()
+    }
+
+    /// Scrubs and expires records. Returns the changes of the records that were hidden or shown again.
+    pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
+        if self.scrub_at <= cx.now() {
+            self.scrub_at = cx.now() + cx.config().scrub_every;
+            self.scrub(cx);
+        }
+        let expired = self.expiry.on_tick(cx, &mut self.store);
+        expired.staged.into_iter().for_each(|id| self.commits.enqueue(id));
+        expired.toggled
+    }
+}
+
+/// Puts and deletions.
+impl Owner {
+    /// Checks a peer's put, and stages or refuses it.
+    pub(crate) fn on_put(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        from: NodeId,
+        rpc: RpcId,
+        record: Record,
+        forwarded: bool,
+    ) {
+        let key = record.key.clone();
+        // A reader owns no records, so it hands off no blobs either.
+        let is_readers_blob = record.content.cell().is_none() && members.is_reader(&from);
+        let authorized = if is_readers_blob { None } else { members.strip_unauthorized(record, &from) };
+        let refusal = match authorized.map(|record| record.validate(cx.wall())) {
+            None => Refusal::Reader,
+            Some(Ok(record)) if record.publisher != from && !forwarded => Refusal::Publisher,
+            Some(Ok(record)) => {
+                self.put(cx, members, record, PutSource::Peer { from, rpc, forwarded });
+                return;
+            }
+            Some(Err(why)) => Refusal::Record(Text::new(why.to_string())),
+        };
+        cx.event(Event::Refused { from: Some(from), key, why: refusal.to_string() });
+        cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
+    }
+
+    /// Checks a record from the Kademlia gateway, and stages or refuses it.
+    pub(crate) fn on_external_put(&mut self, cx: &mut Context, members: &Members, record: Record) {
+        let key = record.key.clone();
+        if members.is_reader(&record.publisher) {
+            let why = Refusal::Reader.to_string();
+            return cx.event(Event::Refused { from: Some(record.publisher), key, why });
+        }
+        match record.validate(cx.wall()) {
+            Ok(record) => {
+                self.put(cx, members, record, PutSource::External);
+            }
+            Err(why) => cx.event(Event::Refused { from: None, key, why: why.to_string() }),
+        }
+    }
+
+    /// Stages a record for the next batch. A put that is refused or changes nothing is acknowledged at once; then this returns
+    /// the result of [`Owner::acknowledge`].
+    pub(crate) fn put(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        record: ValidRecord,
+        source: PutSource,
+    ) -> Option<(AttemptId, PutResult)> {
+        let (key, delta) = (record.key.clone(), record.content.cell().cloned());
+        // The waiter keeps a copy of the delta besides the store's.
+        let bytes = 2 * record.content.len();
+        // A repair restores a copy that a leaving node must still hand off.
+        let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
+            Err(Refusal::Leaving)
+        } else if self.commits.is_full() {
+            Err(Refusal::Busy)
+        } else {
+            match self.store.stage(record, source.is_forwarded(), cx.wall()) {
+                Ok(Some(id)) => {
+                    self.commits.add_waiter(&self.store, id, source, delta, bytes);
+                    return None;
+                }
+                Ok(None) => Ok(key.id()),
+                Err(why) => {
+                    if let PutSource::External = source {
+                        cx.event(Event::Refused { from: None, key, why: why.to_string() });
+                    }
+                    Err(Refusal::Record(Text::new(why.to_string())))
+                }
+            }
+        };
+        self.acknowledge(cx, Completion { source, delta, result })
+    }
+
+    /// Replies to a finished put. Returns the result instead if this node coordinates the put.
+    pub(crate) fn acknowledge(&self, cx: &mut Context, put: Completion) -> Option<(AttemptId, PutResult)> {
+        let stored = put.result.map(|id| self.store.get(&id, cx.wall()));
+        let result = |stored: Result<Option<&Arc<IndexEntry>>, Refusal>| {
+            stored.map_or_else(PutResult::Refused, |entry| put_result(entry, put.delta.as_ref()))
+        };
+        match put.source {
+            PutSource::Peer { from, rpc, .. } => {
+                cx.send(from, Message::PutReply { rpc, result: result(stored) })
+            }
+            PutSource::Local(attempt) => return Some((attempt, result(stored))),
+            PutSource::BlobRepair => {
+                if let Ok(Some(entry)) = stored {
+                    cx.event(Event::Repaired { key: entry.key.clone() });
+                }
+            }
+            PutSource::External | PutSource::ReadRepair => {}
+        }
+        None
+    }
+
+    /// Stages the deletion of records that this node doesn't own and all their owners hold.
+    pub(crate) fn delete_strays(&mut self, cx: &mut Context, mut strays: Vec<Id>) {
+        strays.retain(|id| self.store.stage_delete(*id));
+        if !strays.is_empty() {
+            cx.event(Event::Dropped { records: strays.len() });
+        }
+        strays.into_iter().for_each(|id| self.commits.enqueue(id));
+    }
+
+    /// Writes the next batch if the disk is free.
+    pub(crate) fn commit(&mut self, cx: &mut Context) {
+        self.commits.write_batch(cx, &self.store);
+    }
+
+    /// Makes a durable batch visible. Returns the changed digests, and the puts to acknowledge.
+    pub(crate) fn on_persisted(&mut self, batch: BatchId) -> (Vec<DigestChange>, Vec<Completion>) {
+        self.commits.on_persisted(&mut self.store, batch)
+    }
+
+    /// Discards a batch that the disk refused. Returns the puts to refuse.
+    pub(crate) fn on_persist_failed(&mut self, batch: BatchId, why: &str) -> Vec<Completion> {
+        self.commits.on_persist_failed(&mut self.store, batch, why)
+    }
+}
+
+/// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't seen.
+fn put_result(stored: Option<&Arc<IndexEntry>>, delta: Option<&Cell>) -> PutResult {
+    match (stored, delta) {
+        // An added set element replaces nothing, so the rest of the set needn't be sent.
+        (_, Some(delta)) if delta.adds_elements() => PutResult::Durable,
+        (Some(entry), Some(delta)) if entry.cell().is_some_and(|cell| cell.has_unseen_by(delta)) => {
+            entry.to_record(None).map_or(PutResult::Durable, PutResult::Merged)
+        }
+        _ => PutResult::Durable,
+    }
+}
+
+/// Gets, and blobs from disk.
+impl Owner {
+    /// Answers a get from memory, or starts to read the blob from disk and returns `None`.
+    pub(crate) fn get(
+        &self,
+        cx: &mut Context,
+        id: Id,
+        want: Want,
+        purpose: LoadPurpose,
+    ) -> Option<GetResult> {
+        let Some(entry) = self.store.get(&id, cx.wall()) else { return Some(GetResult::Absent) };
+        // A tombstone is small, and a find shows it as such.
+        if want == Want::Digest && !entry.is_tombstone() {
+            return Some(GetResult::Digest(entry.digest()));
+        }
+        match entry.to_record(None) {
+            Some(record) => Some(GetResult::Record(record)),
+            None if !cx.can_load() => Some(GetResult::Refused(Refusal::Busy)),
+            None => {
+                cx.load(id, purpose);
+                None
+            }
+        }
+    }
+
+    /// Checks the bytes that the disk returned for a blob.
+    pub(crate) fn on_loaded(
+        &mut self,
+        cx: &mut Context,
+        id: Id,
+        blob: Result<Option<Arc<[u8]>>, String>,
+    ) -> (GetResult, Option<DamagedBlob>) {
+        // It may have expired meanwhile, or another read found it damaged.
+        let Some(entry) = self.store.get(&id, cx.wall()).cloned() else { return (GetResult::Absent, None) };
+        match blob.map(|blob| verify_blob(&entry, blob)) {
+            // A read error says nothing about the bytes: the next read may succeed.
+            Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why))), None),
+            Ok(Ok(record)) => (GetResult::Record(record), None),
+            Ok(Err(why)) => {
+                let change = self.store.remove_damaged(id);
+                cx.event(Event::Damaged { key: entry.key.clone(), why });
+                (
+                    GetResult::Absent,
+                    Some(DamagedBlob { key: entry.key.clone(), expires: entry.expires, change }),
+                )
+            }
+        }
+    }
+
+    /// Reads the next blob, to detect disk damage before the blob is needed.
+    fn scrub(&mut self, cx: &mut Context) {
+        let mut last = None;
+        for (id, entry, _) in self.store.after(self.scrub_cursor).take(SCAN_RECORDS_MAX) {
+            last = Some(*id);
+            if entry.cell().is_none() {
+                cx.load(*id, LoadPurpose::Scrub);
+                break;
+            }
+        }
+        self.scrub_cursor = last; // Starts again after the last record.
+    }
+}
+
+/// The record, if the bytes match its hash.
+fn verify_blob(entry: &IndexEntry, blob: Option<Arc<[u8]>>) -> Result<Record, String> {
+    let bytes = blob.ok_or("its bytes are not on the disk")?;
+    match entry.key {
+        RecordKey::Blob(expected) if BlobHash::of(&bytes) != expected => {
+            Err(format!("its bytes have the hash {}", BlobHash::of(&bytes)))
+        }
+        _ => entry.to_record(Some(bytes)).ok_or_else(|| "it is no blob".to_owned()),
+    }
+}
+
+/// The lifetime of tombstones: see `owner/expiry.rs`.
+impl Owner {
+    pub(crate) fn resume(&mut self, cx: &mut Context, ages: Ages) {
+        self.expiry = Expiry::resume(cx, ages);
+    }
+
+    pub(crate) fn ages(&self, cx: &Context, now: Moment) -> Ages {
+        self.expiry.ages(cx, now)
+    }
+
+    pub(crate) fn set_members_known(&mut self, are_known: bool) {
+        self.expiry.set_members_known(are_known);
+    }
+
+    pub(crate) fn mark_in_sync(&mut self, cx: &Context, members: &Members, member: NodeId) {
+        self.expiry.mark_in_sync(cx, members, member);
+    }
+
+    pub(crate) fn review_sync(&mut self, cx: &mut Context, members: &Members) {
+        self.expiry.review_sync(cx, members, &self.store);
+    }
+}

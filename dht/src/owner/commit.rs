@@ -1,0 +1,187 @@
+//! Group commit of an owner's records: staged, made durable, then visible and acknowledged.
+//!
+//! One batch is written at a time; records that arrive meanwhile form the next one, so many puts share an fsync.
+
+use super::store::{Change, DigestChange, Store};
+use crate::cell::Cell;
+use crate::context::{AttemptId, Context};
+use crate::distance::Id;
+use crate::io::{BatchId, Output};
+use crate::message::{Refusal, RpcId, Text};
+use chinwag_base::NodeId;
+use chinwag_base::limits::{
+    COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, STAGED_RECORD_BYTES_MAX, STAGED_RECORDS_MAX,
+};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The sender of a put, which receives the acknowledgement.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PutSource {
+    Peer {
+        from: NodeId,
+        rpc: RpcId,
+        forwarded: bool,
+    },
+    /// An operation that this node coordinates.
+    Local(AttemptId),
+    /// The repair of a damaged blob.
+    BlobRepair,
+    /// The Kademlia gateway, which expects no acknowledgement.
+    External,
+    /// The read repair of this node's copy, which expects no acknowledgement.
+    ReadRepair,
+}
+
+impl PutSource {
+    /// Whether another owner has already acknowledged the record.
+    pub(super) fn is_forwarded(self) -> bool {
+        match self {
+            PutSource::Peer { forwarded, .. } => forwarded,
+            PutSource::Local(_) | PutSource::External => false,
+            PutSource::BlobRepair | PutSource::ReadRepair => true,
+        }
+    }
+}
+
+/// A put that is durable or refused, and not yet acknowledged.
+pub(crate) struct Completion {
+    pub(super) source: PutSource,
+    /// The put's change of a cell; `None` for a blob.
+    pub(super) delta: Option<Cell>,
+    /// On success, the id of the durable record.
+    pub(super) result: Result<Id, Refusal>,
+}
+
+/// A put that waits for the disk.
+#[derive(Debug)]
+struct Waiter {
+    source: PutSource,
+    delta: Option<Cell>,
+    bytes: usize,
+}
+
+type Waiters = BTreeMap<Id, Vec<Waiter>>;
+
+/// The queue of staged records, and the batch being written.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    order: VecDeque<Id>,
+    queued: BTreeSet<Id>,
+    waiters: Waiters,
+    /// Number and size of all waiting puts, including those being written; several may be for one record.
+    puts: usize,
+    bytes: usize,
+    in_flight: Option<Batch>,
+    last_batch: u64,
+}
+
+#[derive(Debug)]
+struct Batch {
+    id: BatchId,
+    changes: BTreeMap<Id, Change>,
+    waiters: Waiters,
+}
+
+impl Commits {
+    pub(super) fn is_full(&self) -> bool {
+        self.puts >= STAGED_RECORDS_MAX || self.bytes >= STAGED_RECORD_BYTES_MAX
+    }
+
+    /// Adds a staged record to the next batches.
+    pub(super) fn enqueue(&mut self, id: Id) {
+        if self.queued.insert(id) {
+            self.order.push_back(id);
+        }
+    }
+
+    /// Makes a put wait for the batch that contains the staged record `id`.
+    pub(super) fn add_waiter(
+        &mut self,
+        store: &Store,
+        id: Id,
+        source: PutSource,
+        delta: Option<Cell>,
+        bytes: usize,
+    ) {
+        self.puts += 1;
+        self.bytes += bytes;
+        let staged = store.staged(&id);
+        let waiters = match &mut self.in_flight {
+            // Nothing new compared to the batch being written.
+            Some(batch) if staged.is_some() && batch.changes.get(&id) == staged => &mut batch.waiters,
+            _ => {
+                self.enqueue(id);
+                &mut self.waiters
+            }
+        };
+        waiters.entry(id).or_default().push(Waiter { source, delta, bytes });
+    }
+
+    /// If the disk is free, writes the staged records, up to the size limit of a batch.
+    pub(super) fn write_batch(&mut self, cx: &mut Context, store: &Store) {
+        if self.in_flight.is_some() {
+            return;
+        }
+        let mut changes = BTreeMap::new();
+        let mut bytes = 0;
+        while changes.len() < COMMIT_ENTRIES_MAX && bytes < COMMIT_BYTES_MAX {
+            let Some(id) = self.order.pop_front() else { break };
+            self.queued.remove(&id);
+            let Some(change) = store.staged(&id) else { continue };
+            if let Change::Write { entry, .. } = change {
+                bytes += entry.memory_bytes() + entry.blob_bytes();
+            }
+            changes.insert(id, change.clone());
+        }
+        if changes.is_empty() {
+            return;
+        }
+        let waiters = changes.keys().filter_map(|id| Some((*id, self.waiters.remove(id)?))).collect();
+        self.last_batch += 1;
+        let batch = BatchId(self.last_batch);
+        cx.output(Output::Persist { batch, changes: changes.clone().into_iter().collect() });
+        self.in_flight = Some(Batch { id: batch, changes, waiters });
+    }
+
+    pub(super) fn on_persisted(
+        &mut self,
+        store: &mut Store,
+        batch: BatchId,
+    ) -> (Vec<DigestChange>, Vec<Completion>) {
+        let Some(batch) = self.finish(batch) else { return (Vec::new(), Vec::new()) };
+        let apply = |(id, change): (&Id, &Change)| store.track_digest(*id, |store| store.apply(*id, change));
+        (batch.changes.iter().map(apply).collect(), complete(batch.waiters, Ok))
+    }
+
+    pub(super) fn on_persist_failed(
+        &mut self,
+        store: &mut Store,
+        batch: BatchId,
+        why: &str,
+    ) -> Vec<Completion> {
+        let Some(batch) = self.finish(batch) else { return Vec::new() };
+        for (id, change) in &batch.changes {
+            // Changes staged on top of it are written with the next batch, and include this one.
+            if store.staged(id) == Some(change) {
+                store.unstage(id);
+            }
+        }
+        complete(batch.waiters, |_| Err(Refusal::Disk(Text::new(why))))
+    }
+
+    /// Removes the batch in flight, and releases the capacity of its puts.
+    fn finish(&mut self, id: BatchId) -> Option<Batch> {
+        let batch = self.in_flight.take_if(|batch| batch.id == id)?;
+        for waiter in batch.waiters.values().flatten() {
+            self.puts -= 1;
+            self.bytes -= waiter.bytes;
+        }
+        Some(batch)
+    }
+}
+
+fn complete(waiters: Waiters, result: impl Fn(Id) -> Result<Id, Refusal>) -> Vec<Completion> {
+    let puts =
+        waiters.into_iter().flat_map(|(id, waiters)| waiters.into_iter().map(move |waiter| (id, waiter)));
+    puts.map(|(id, Waiter { source, delta, .. })| Completion { source, delta, result: result(id) }).collect()
+}
