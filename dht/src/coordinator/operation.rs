@@ -150,7 +150,9 @@ impl Operation {
     /// Sets the order in which a get of a blob asks the owners.
     pub(super) fn order_blob_owners<K: Ord>(&mut self, key: impl Fn(&NodeId) -> K) {
         if self.work.is_blob_get() {
-            self.ranking[..self.owners].sort_by_key(key);
+            // The ranking is empty if no online member can own records.
+            let owners = self.owners.min(self.ranking.len());
+            self.ranking[..owners].sort_by_key(key);
         }
     }
 

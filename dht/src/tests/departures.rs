@@ -141,3 +141,12 @@ fn a_member_that_cancels_its_departure_is_an_owner_again() {
     world.run(ms(5_000));
     assert_eq!(world.holders(&cell("k")), [1, 2, 3].into());
 }
+
+#[test]
+fn a_blob_get_without_any_owner_is_a_miss() {
+    let mut world = World::of(1);
+    world.set_leaving(1, true);
+    let (reply, _) =
+        world.asked(1, RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"photo")), quorum: None });
+    assert_eq!(reply.result, Ok(Outcome::Found(None)));
+}
