@@ -160,7 +160,6 @@ impl Core for Dht {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);
             }
             Input::Cancel { request } => coordinator.cancel(request),
-            Input::Accept(record) => owner.on_external_put(cx, members, record),
             Input::Persisted { batch } => {
                 let (changes, completions) = owner.on_persisted(batch);
                 changes.into_iter().for_each(|change| hand_off.on_digest_changed(members, change));

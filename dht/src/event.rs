@@ -8,8 +8,8 @@ use chinwag_base::NodeId;
 pub enum Event {
     /// A received record was refused.
     Refused {
-        /// The sender; `None` if it came from the Kademlia interface.
-        from: Option<NodeId>,
+        /// The sender.
+        from: NodeId,
         /// The record.
         key: RecordKey,
         /// The reason.

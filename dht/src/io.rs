@@ -136,8 +136,6 @@ pub enum Input {
         /// Its request id.
         request: RequestId,
     },
-    /// A record from the Kademlia interface: staged like a put, without an acknowledgement.
-    Accept(Record),
     /// A batch is durable.
     Persisted {
         /// The batch.

@@ -106,23 +106,8 @@ impl Owner {
             }
             Some(Err(why)) => Refusal::Record(Text::new(why.to_string())),
         };
-        cx.event(Event::Refused { from: Some(from), key, why: refusal.to_string() });
+        cx.event(Event::Refused { from, key, why: refusal.to_string() });
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
-    }
-
-    /// Checks a record from the Kademlia gateway, and stages or refuses it.
-    pub(crate) fn on_external_put(&mut self, cx: &mut Context, members: &Members, record: Record) {
-        let key = record.key.clone();
-        if members.is_reader(&record.publisher) {
-            let why = Refusal::Reader.to_string();
-            return cx.event(Event::Refused { from: Some(record.publisher), key, why });
-        }
-        match record.validate(cx.wall()) {
-            Ok(record) => {
-                self.put(cx, members, record, PutSource::External);
-            }
-            Err(why) => cx.event(Event::Refused { from: None, key, why: why.to_string() }),
-        }
     }
 
     /// Stages a record for the next batch. A put that is refused or changes nothing is acknowledged at once; then this returns
@@ -134,7 +119,7 @@ impl Owner {
         record: ValidRecord,
         source: PutSource,
     ) -> Option<(AttemptId, PutResult)> {
-        let (key, delta) = (record.key.clone(), record.content.cell().cloned());
+        let (id, delta) = (record.key.id(), record.content.cell().cloned());
         // The waiter keeps a copy of the delta besides the store's.
         let bytes = 2 * record.content.len();
         // A repair restores a copy that a leaving node must still hand off.
@@ -144,17 +129,12 @@ impl Owner {
             Err(Refusal::Busy)
         } else {
             match self.store.stage(record, source.is_forwarded(), cx.wall()) {
-                Ok(Some(id)) => {
+                Ok(Some(_)) => {
                     self.commits.add_waiter(&self.store, id, source, delta, bytes);
                     return None;
                 }
-                Ok(None) => Ok(key.id()),
-                Err(why) => {
-                    if let PutSource::External = source {
-                        cx.event(Event::Refused { from: None, key, why: why.to_string() });
-                    }
-                    Err(Refusal::Record(Text::new(why.to_string())))
-                }
+                Ok(None) => Ok(id),
+                Err(why) => Err(Refusal::Record(Text::new(why.to_string()))),
             }
         };
         self.acknowledge(cx, Completion { source, delta, result })
@@ -176,7 +156,7 @@ impl Owner {
                     cx.event(Event::Repaired { key: entry.key.clone() });
                 }
             }
-            PutSource::External | PutSource::ReadRepair => {}
+            PutSource::ReadRepair => {}
         }
         None
     }

@@ -26,8 +26,6 @@ pub(crate) enum PutSource {
     Local(AttemptId),
     /// The repair of a damaged blob.
     BlobRepair,
-    /// The Kademlia gateway, which expects no acknowledgement.
-    External,
     /// The read repair of this node's copy, which expects no acknowledgement.
     ReadRepair,
 }
@@ -37,7 +35,7 @@ impl PutSource {
     pub(super) fn is_forwarded(self) -> bool {
         match self {
             PutSource::Peer { forwarded, .. } => forwarded,
-            PutSource::Local(_) | PutSource::External => false,
+            PutSource::Local(_) => false,
             PutSource::BlobRepair | PutSource::ReadRepair => true,
         }
     }

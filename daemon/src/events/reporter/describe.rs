@@ -52,8 +52,8 @@ impl<'a> Describer<'a> {
         };
         match event {
             Record::Refused { from, key, why } => {
-                let by = from.map_or_else(|| "kademlia".to_owned(), |from| self.name(&from));
-                about(Level::Warn, "record.refused", key).with("peer", by).with("why", why.as_str())
+                let peer = self.name(from);
+                about(Level::Warn, "record.refused", key).with("peer", peer).with("why", why.as_str())
             }
             Record::Damaged { key, why } => {
                 about(Level::Error, "record.damaged", key).with("why", why.as_str())
