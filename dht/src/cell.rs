@@ -33,19 +33,19 @@ use chinwag_base::limits::{
     CELL_ITEMS_MAX, CELL_REMOVALS_MAX, ELEMENT_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use chinwag_crdt::{Dot, Hlc, Kind, Read, Sibling};
-use item::{Item, What};
+use item::{Item, Payload};
 use removals::Removals;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
 /// Puts that started within this time of each other count as concurrent.
-const SIMULTANEOUS_MS: u64 = 250;
+const CONCURRENT_WINDOW_MS: u64 = 250;
 
 /// A register or a set; after concurrent puts of different kinds, both, until one is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 pub struct Cell {
     items: BTreeMap<Dot, Item>,
-    /// They include no dot of an item.
+    /// Invariant: no removal includes the dot of a live item.
     removals: Removals,
 }
 
@@ -73,7 +73,7 @@ impl Cell {
                 // A new put has seen all earlier puts of the same writer, arrived or not.
                 seen.insert_up_to(dot);
                 seen.remove(dot);
-                (Some(What::Value(hlc, value.clone())), seen)
+                (Some(Payload::Value(hlc, value.clone())), seen)
             }
             Edit::Add(element) => {
                 self.expect_kind(Kind::Set)?;
@@ -84,26 +84,26 @@ impl Cell {
                 if self.items.len() >= CELL_ITEMS_MAX {
                     return Err(CellError::Full);
                 }
-                let element = What::Element(element.clone());
+                let element = Payload::Element(element.clone());
                 let replaced = self.removed_with(&element);
                 (Some(element), replaced.unwrap_or_default())
             }
             Edit::Remove(element) => {
                 self.expect_kind(Kind::Set)?;
-                let removed = self.removed_with(&What::Element(element.clone()));
+                let removed = self.removed_with(&Payload::Element(element.clone()));
                 (None, removed.ok_or(CellError::NoSuchElement)?)
             }
             Edit::Delete if self.items.is_empty() => return Err(CellError::NoSuchRecord),
             Edit::Delete => (None, self.context()),
         };
-        let items = new.map(|what| (dot, Item::new(what, expires)));
+        let items = new.map(|payload| (dot, Item::new(payload, expires)));
         Ok(Cell { items: items.into_iter().collect(), removals: Removals::of(removed, dot.replica.node) })
     }
 
     /// All removed dots and those of this element; `None` if the element is missing.
-    fn removed_with(&self, element: &What) -> Option<CausalContext> {
+    fn removed_with(&self, element: &Payload) -> Option<CausalContext> {
         let mut dots =
-            self.items.iter().filter(|(_, item)| item.what == *element).map(|(dot, _)| *dot).peekable();
+            self.items.iter().filter(|(_, item)| item.payload == *element).map(|(dot, _)| *dot).peekable();
         dots.peek()?;
         let mut removed = self.removals.dots();
         dots.for_each(|dot| removed.insert(dot));
@@ -145,16 +145,16 @@ impl Cell {
         self.items.len() > CELL_ITEMS_MAX || self.unsigned_weight() > RECORD_BYTES_MAX
     }
 
-    /// What remains after its expiry: its removals, so that an older value on another owner can't return. `None` if it has
+    /// The tombstone of an expired cell: its removals, so that an older value on another owner can't return. `None` if it has
     /// replaced nothing.
-    pub fn entombed(&self) -> Option<Cell> {
+    pub fn to_tombstone(&self) -> Option<Cell> {
         let has_replaced = !self.removals.is_empty();
         has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
     }
 
     /// Whether it adds elements to a set.
     pub fn adds_elements(&self) -> bool {
-        self.items.values().any(|item| matches!(item.what, What::Element(_)))
+        self.items.values().any(|item| matches!(item.payload, Payload::Element(_)))
     }
 
     /// Whether joining `other` would change nothing.
@@ -175,10 +175,10 @@ impl Cell {
     pub fn older_than(&self, change: &Cell) -> Cell {
         let Some(latest) = change.latest() else { return self.clone() };
         let seen = change.context();
-        let until = Hlc::new(latest.millis().saturating_add(SIMULTANEOUS_MS), u16::MAX);
-        let is_older = |dot: &Dot, item: &Item| match &item.what {
-            What::Value(at, _) => !(latest..=until).contains(at) || seen.contains(*dot),
-            What::Element(_) => true,
+        let until = Hlc::new(latest.millis().saturating_add(CONCURRENT_WINDOW_MS), u16::MAX);
+        let is_older = |dot: &Dot, item: &Item| match &item.payload {
+            Payload::Value(at, _) => !(latest..=until).contains(at) || seen.contains(*dot),
+            Payload::Element(_) => true,
         };
         let items = self.items.iter().filter(|(dot, item)| is_older(dot, item));
         let items = items.map(|(dot, item)| (*dot, item.clone())).collect();
@@ -190,11 +190,11 @@ impl Cell {
         let mut siblings = Vec::new();
         let mut elements = Vec::new();
         for (dot, item) in &self.items {
-            match &item.what {
-                What::Value(hlc, value) => {
+            match &item.payload {
+                Payload::Value(hlc, value) => {
                     siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot: *dot });
                 }
-                What::Element(element) => elements.push(element.clone()),
+                Payload::Element(element) => elements.push(element.clone()),
             }
         }
         siblings.sort_by_key(|sibling| std::cmp::Reverse((sibling.hlc, sibling.dot)));
@@ -234,9 +234,9 @@ impl Cell {
 
     /// The latest timestamp of a live value.
     pub fn latest(&self) -> Option<Hlc> {
-        let stamps = self.items.values().filter_map(|item| match &item.what {
-            What::Value(hlc, _) => Some(*hlc),
-            What::Element(_) => None,
+        let stamps = self.items.values().filter_map(|item| match &item.payload {
+            Payload::Value(hlc, _) => Some(*hlc),
+            Payload::Element(_) => None,
         });
         stamps.max()
     }

@@ -34,7 +34,7 @@ use steps::{Step, Steps};
 use work::Answer;
 use writer::CellWriter;
 
-/// How long an operation waits for late owners after its client was answered.
+/// Time that an operation waits for late owners after its client was answered.
 const LINGER: Duration = Duration::from_secs(3);
 /// Delay before a member is asked again whose bulk lane was full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);

@@ -3,7 +3,7 @@
 use crate::record::RecordKey;
 use chinwag_base::NodeId;
 
-/// An event.
+/// A notable outcome in the DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// A received record was refused.

@@ -39,7 +39,7 @@ use sums::{Sum, Sums};
 
 /// Owners that receive records at the same time; others wait.
 const SESSIONS_MAX: usize = 4;
-/// How long an owner receives nothing after it refused records because of a full disk or quota.
+/// Pause of the hand-off to an owner that refused records because of a full disk or quota.
 const FULL_BACKOFF: Duration = Duration::from_secs(30);
 /// A non-urgent difference is checked again after this time, because it may be a put in progress.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);

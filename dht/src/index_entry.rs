@@ -1,4 +1,4 @@
-//! An owner's index row, and joining two rows of one key.
+//! An owner's index entry, and the join of two entries of one key.
 
 use crate::cell::{Cell, CellError};
 use crate::record::{Content, Record, RecordKey, ValidRecord};
@@ -8,7 +8,7 @@ use chinwag_crdt::Signer;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The content of a row.
+/// The content of an index entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
     /// The cell.
@@ -20,7 +20,7 @@ pub enum Body {
     },
 }
 
-/// An index row: a record without a blob's bytes.
+/// An entry of an owner's index: a record without a blob's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexEntry {
     /// The key.
@@ -29,16 +29,16 @@ pub struct IndexEntry {
     pub body: Body,
     /// See [`Record::publisher`].
     pub publisher: NodeId,
-    /// Whether it uses the publisher's quota. A blob that another owner has handed over doesn't: it has no signature, so that owner
+    /// Whether it uses the publisher's quota. A blob that another owner has handed off doesn't: it has no signature, so that owner
     /// could name any member.
     pub is_charged: bool,
     /// When it is hidden.
     pub expires: Option<WallTime>,
-    /// How long it is kept if it is hidden or a tombstone.
+    /// The time that it is kept for if it is hidden or a tombstone.
     pub retention: Retention,
 }
 
-/// How long a node keeps a row at least, by its own uptime.
+/// The minimum time that a node keeps an entry, by its own uptime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// When the content arrived.
@@ -102,8 +102,8 @@ impl IndexEntry {
         self.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Signs what has no signature, as the member that holds it. Returns whether there was anything: in a row that was stored
-    /// before this node had joined its overlay.
+    /// Signs the unsigned parts as this node. Returns whether there were any, as in an entry that was stored before this node
+    /// joined its overlay.
     pub(crate) fn sign(&mut self, signer: &Signer) -> bool {
         let (RecordKey::Cell(key), Body::Cell(cell)) = (&self.key, &mut self.body) else { return false };
         let is_new = cell.sign(key, signer);
@@ -166,13 +166,13 @@ impl IndexEntry {
         }
     }
 
-    pub(crate) fn has_ended(&self, now: WallTime) -> bool {
+    pub(crate) fn has_expired(&self, now: WallTime) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
     /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same cell.
-    pub(crate) fn entombed(&self, since: Uptime) -> Option<IndexEntry> {
-        let cell = self.cell().filter(|cell| !cell.is_deleted())?.entombed()?;
+    pub(crate) fn to_tombstone(&self, since: Uptime) -> Option<IndexEntry> {
+        let cell = self.cell().filter(|cell| !cell.is_deleted())?.to_tombstone()?;
         let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_LIFE_MS_MAX });
         Some(IndexEntry {
             key: self.key.clone(),
@@ -189,12 +189,12 @@ impl IndexEntry {
 mod tests {
     use super::*;
     use crate::cell::Edit;
-    use crate::testing::{HERE, NOW, replica, signer};
+    use crate::testing::{NOW, OVERLAY, replica, signer};
     use crate::{Change, Config, Dht, Input, Output};
     use chinwag_base::{Core, Moment, Value};
     use chinwag_crdt::{Dot, Hlc, Verifier};
 
-    /// What the node stores after it has recovered these rows.
+    /// The entries that a node rewrites after it has recovered these.
     fn rewritten(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
         let mut dht = Dht::new(Config::default(), replica(n), signer(n).clone(), rows, 1, Moment::ZERO);
         dht.handle(Moment::ZERO, Input::Wall(NOW));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_from_before_the_join_is_signed_once() {
+    fn an_unsigned_recovered_entry_is_signed_once() {
         let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
         let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
         let key = RecordKey::Cell("motto".parse().unwrap());
@@ -224,11 +224,12 @@ mod tests {
             expires: None,
             retention,
         };
-        let verify = |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), HERE);
-        assert!(!verify(&row));
+        let is_signed =
+            |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), OVERLAY);
+        assert!(!is_signed(&row));
 
         let signed = rewritten(3, vec![row.clone()]);
-        assert!(verify(&signed[0]));
+        assert!(is_signed(&signed[0]));
         assert_eq!(signed[0].cell().unwrap().read(), row.cell().unwrap().read());
         assert_eq!(rewritten(3, signed), [], "it is signed already");
     }

@@ -21,7 +21,7 @@ pub struct BatchId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LoadId(pub u64);
 
-/// Settings.
+/// Settings of the DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// Number of owners per record. All members of an overlay should use the same; otherwise the largest number
@@ -61,7 +61,7 @@ pub struct Member {
     pub rtt: Option<Duration>,
 }
 
-/// An input.
+/// An input of [`Dht`](crate::Dht).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// The deadline has passed.
@@ -87,10 +87,10 @@ pub enum Input {
         /// Its new role.
         role: Role,
     },
-    /// The nodes that may write, or once could, by a grant in the roll. If one of them is a reader now, its earlier writes are
+    /// The nodes that may write, or once could, by a grant in the access list. If one of them is a reader now, its earlier writes are
     /// still accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
-    /// The last connection to a peer closed; open questions to it stay unanswered.
+    /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
         /// The peer.
         peer: NodeId,
@@ -126,7 +126,7 @@ pub enum Input {
     Request {
         /// Request id, repeated in the reply.
         request: RequestId,
-        /// The request.
+        /// The operation.
         op: RecordOp,
         /// Latest time of the reply.
         until: Moment,
@@ -157,7 +157,7 @@ pub enum Input {
     },
 }
 
-/// A client's request.
+/// A client's operation on one record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordOp {
     /// Change a cell.
@@ -194,7 +194,7 @@ pub enum RecordOp {
     },
 }
 
-/// An output.
+/// An action that [`Dht`](crate::Dht) needs from its driver.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     /// Send a message on the bulk lane.
@@ -211,7 +211,7 @@ pub enum Output {
         /// The changes by id.
         changes: Vec<(Id, Change)>,
     },
-    /// A connection to this member is needed, for a question or a hand-off.
+    /// A connection to this member is needed, for a request or a hand-off.
     Connect {
         /// The member.
         peer: NodeId,
@@ -264,7 +264,7 @@ pub enum Outcome {
     Traced,
 }
 
-/// A member that was asked.
+/// The request of an operation to one member, and its result.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attempt {
     /// The member, which may be this node.

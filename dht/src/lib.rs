@@ -15,7 +15,7 @@
 //!   only O(log n) others in its k-buckets (section 2.2). Here membership provides the complete view, so `Placement`
 //!   answers from memory, and an operation takes one hop.
 //! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which hand them
-//!   over when members join or leave; they needn't be republished.
+//!   off when members join or leave; they needn't be republished.
 //!
 //! # Content of a record
 //! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register or a set under a chosen
@@ -29,14 +29,14 @@
 //!   owners alone have acknowledged.
 //! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted hand-off). When an owner exceeds its RTO, the next
 //!   member in the ranking is asked as well. It counts towards the quorum of a put, and towards that of a read if it
-//!   holds the record. It hands its records over when the owners are back. Until then, a read answered by owners only
+//!   holds the record. It hands its records off when the owners are back. Until then, a read answered by owners only
 //!   may miss that put.
 //! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the join.
 //! - **Hand-off**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a miss names them ([`Reply::unasked`]).
-//! - **Leaving**. A node hands over all its records before it leaves for good (`handoff.rs`).
+//! - **Leaving**. A node hands off all its records before it leaves for good (`handoff.rs`).
 //!
 //! # Parts
 //! [`Dht`] routes inputs to three parts: the `Coordinator` runs the operations of this node's clients, the `Owner` stores

@@ -6,33 +6,33 @@ use chinwag_base::Digest;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// Identifies a question in its answer. Unique per sender and connection.
+/// Matches a reply to its request, like Kademlia's RPC id. Unique per sender and connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RpcId(pub u64);
 
-/// A message.
+/// A message between two members' DHTs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
     /// Store this record. Answered by [`Message::PutReply`] once it is durable.
     Put {
-        /// Repeated in the answer.
+        /// Repeated in the reply.
         rpc: RpcId,
         /// A record, or a change of a cell.
         record: Record,
-        /// Whether another owner hands it over, and not its publisher.
+        /// Whether an owner forwards it in a hand-off or read repair; otherwise its publisher sends it.
         forwarded: bool,
     },
     /// The result of a `Put`.
     PutReply {
-        /// The question.
+        /// The id of the request.
         rpc: RpcId,
         /// The result.
         result: PutResult,
     },
     /// Requests a record.
     Get {
-        /// Repeated in the answer.
+        /// Repeated in the reply.
         rpc: RpcId,
         /// The record's key.
         key: RecordKey,
@@ -41,7 +41,7 @@ pub enum Message {
     },
     /// The answer to a `Get`.
     GetReply {
-        /// The question.
+        /// The id of the request.
         rpc: RpcId,
         /// The record, if any.
         result: GetResult,
@@ -64,7 +64,7 @@ pub enum Message {
     },
     /// Offers records.
     Offer {
-        /// Repeated in the answer.
+        /// Repeated in the reply.
         rpc: RpcId,
         /// Ids and digests.
         records: Offered,
@@ -156,7 +156,7 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// How much of a record is requested.
+/// The part of a record that a get requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
     /// The whole record.

@@ -139,7 +139,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_descent_finds_what_sorting_finds(
+        fn nearest_and_rank_match_a_sort_by_distance(
             members in btree_set(node(), 0..60),
             name in "[a-z]{1,8}",
             k in 0..30_usize,
@@ -155,7 +155,7 @@ mod tests {
         }
 
         #[test]
-        fn a_loss_promotes_exactly_one(members in btree_set(node(), 7..40), lost in 0..5_usize) {
+        fn removing_an_owner_promotes_only_the_next_member(members in btree_set(node(), 7..40), lost in 0..5_usize) {
             let key = key("app/config");
             let ranked = sorted_by_distance(&key, members.iter().copied().collect());
             let mut placement: Placement = members.iter().copied().collect();

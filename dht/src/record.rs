@@ -281,21 +281,21 @@ mod tests {
     }
 
     #[test]
-    fn what_the_constructors_make_is_valid() {
+    fn constructed_records_are_valid() {
         let cell = put(1, 1, "x");
-        let gone = cell.plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
+        let deleted = cell.plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
         for record in [
             Record::blob(*b"hello", node(1), NOW),
             Record::blob(*b"hello", node(1), NOW).until(None, NOW),
             Record::cell(key("app/config"), cell, NOW),
-            Record::cell(key("app/config"), gone, NOW),
+            Record::cell(key("app/config"), deleted, NOW),
         ] {
             assert_eq!(record.clone().validate(NOW).map(ValidRecord::into_record), Ok(record));
         }
     }
 
     #[test]
-    fn each_fault_has_its_error() {
+    fn validation_names_each_kind_of_invalid_record() {
         let blob = Record::blob(*b"hello", node(1), NOW);
         let cell = |cell| Record::cell(key("k"), cell, NOW);
 
@@ -316,13 +316,13 @@ mod tests {
 
         let past = blob.until(Some(NOW), NOW);
         assert_eq!(past.validate(NOW), Err(RecordError::Expired { since_ms: 0 }));
-        let gone = put(1, 1, "x").plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
-        let kept = Record { expires: Some(NOW), ttl_ms: u64::MAX, ..cell(gone) }.validate(NOW).unwrap();
+        let deleted = put(1, 1, "x").plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
+        let kept = Record { expires: Some(NOW), ttl_ms: u64::MAX, ..cell(deleted) }.validate(NOW).unwrap();
         assert_eq!((kept.expires, kept.ttl_ms), (None, TOMBSTONE_LIFE_MS_MAX), "the bound of a tombstone");
     }
 
     #[test]
-    fn keys_have_one_spelling() {
+    fn record_keys_have_one_encoding() {
         let hash = BlobHash::of(b"hello");
         let spelled = format!("/chinwag/blob/{hash}");
         assert_eq!(RecordKey::from_bytes(spelled.as_bytes()), Some(RecordKey::Blob(hash)));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_no_key_of_a_record() {
+    fn a_record_key_with_a_field_is_refused() {
         let decode = |key: Key| {
             let bytes = chinwag_base::codec::encode(&RecordKey::Cell(key));
             chinwag_base::codec::decode::<1_000, RecordKey>(&bytes)
@@ -347,7 +347,7 @@ mod tests {
         /// Bytes from a peer, or a real record with one byte changed, give an error or a record that is encoded as
         /// itself.
         #[test]
-        fn any_bytes_are_a_record_or_refused(
+        fn arbitrary_bytes_round_trip_or_are_refused(
             noise in proptest::collection::vec(prop_oneof![any::<u8>(), 0..4_u8], 0..150),
             real in any_record(),
             at: prop::sample::Index,
@@ -372,7 +372,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_records_are_refused_or_hold_their_promises(record in any_record()) {
+        fn validated_records_satisfy_all_invariants(record in any_record()) {
             if let Ok(valid) = record.validate(NOW) {
                 prop_assert!(valid.content.len() <= JOINED_CELL_BYTES_MAX);
                 prop_assert!(valid.expires.is_none_or(|expires| expires > NOW));

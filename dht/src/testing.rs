@@ -10,10 +10,10 @@ use std::sync::{Arc, LazyLock};
 
 pub(crate) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
-pub(crate) const HERE: OverlayId = OverlayId::from_bytes([1; 16]);
+pub(crate) const OVERLAY: OverlayId = OverlayId::from_bytes([1; 16]);
 
 static SIGNERS: LazyLock<Vec<Signer>> =
-    LazyLock::new(|| (0..=u8::MAX).map(|n| Signer::new(Keypair::from_secret([n; 32]), HERE)).collect());
+    LazyLock::new(|| (0..=u8::MAX).map(|n| Signer::new(Keypair::from_secret([n; 32]), OVERLAY)).collect());
 
 /// The signer of node `n`.
 pub(crate) fn signer(n: u8) -> &'static Signer {
@@ -29,9 +29,9 @@ pub(crate) fn replica(n: u8) -> ReplicaId {
 }
 
 /// The register `k` after one put.
-pub(crate) fn put(who: u8, counter: u64, text: &str) -> Cell {
+pub(crate) fn put(writer: u8, counter: u64, text: &str) -> Cell {
     let edit = Edit::Set(Value::new(text.as_bytes()).unwrap());
-    change(&Cell::new(), &edit, who, counter)
+    change(&Cell::new(), &edit, writer, counter)
 }
 
 /// The change that a node makes to the cell `k`, signed.
@@ -45,25 +45,25 @@ pub(crate) fn change(cell: &Cell, edit: &Edit, n: u8, counter: u64) -> Cell {
 /// A cell after some edits by three coordinators, each of which has seen some of the others' changes. Each dot names
 /// one write, because the edit is derived from the dot.
 pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
-    let edit = |(who, counter): (u8, u64)| {
-        let value = Value::new([who, counter as u8 % 3].as_slice()).unwrap();
+    let edit = |(writer, counter): (u8, u64)| {
+        let value = Value::new([writer, counter as u8 % 3].as_slice()).unwrap();
         if counter.is_multiple_of(2) { Edit::Set(value) } else { Edit::Add(value) }
     };
     let end = |counter: u64| (!counter.is_multiple_of(3)).then(|| NOW.plus_ms(counter));
     proptest::collection::vec(((1_u8..4, 1_u64..6), any::<bool>(), any::<bool>(), 0_u8..4), 0..8).prop_map(
         move |puts| {
             let mut cell = Cell::new();
-            for ((who, counter), sees, delete, other) in puts {
-                let dot = Dot::new(replica(who), counter);
+            for ((writer, counter), sees, delete, other) in puts {
+                let dot = Dot::new(replica(writer), counter);
                 let seen = if sees { cell.clone() } else { Cell::new() };
                 let change = if delete {
                     seen.plan(&Edit::Delete, dot, Hlc::ZERO, None)
                 } else {
-                    seen.plan(&edit((who, counter)), dot, Hlc::new(counter, 0), end(counter))
+                    seen.plan(&edit((writer, counter)), dot, Hlc::new(counter, 0), end(counter))
                 };
                 if let Ok(mut change) = change {
                     // A node that has changed its key before it joined signs dots of the old key.
-                    change.sign(&"k".parse().unwrap(), signer(if other == 0 { who } else { other }));
+                    change.sign(&"k".parse().unwrap(), signer(if other == 0 { writer } else { other }));
                     cell.join(&change).unwrap();
                 }
             }

@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_set(one in dots(), other in dots()) {
+        fn a_causal_context_behaves_like_a_set_of_dots(one in dots(), other in dots()) {
             let mut joined: CausalContext = one.iter().copied().collect();
             joined.join(&other.iter().copied().collect());
             let union: CausalContext = one.union(&other).copied().collect();
@@ -173,7 +173,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_runs_are_refused_or_legal(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
+        fn decoded_runs_are_canonical_or_refused(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
             let raw: BTreeMap<ReplicaId, Vec<Run>> = [(replica(1), runs)].into();
             if let Ok(context) = codec::decode::<100_000, CausalContext>(&codec::encode(&raw)) {
                 let again: CausalContext = (1..10).map(|c| Dot::new(replica(1), c)).filter(|d| context.contains(*d)).collect();

@@ -11,8 +11,8 @@ pub(super) struct Item {
     /// The member that has signed it; `None` if it is the dot's own node.
     signer: Option<Box<NodeId>>,
     /// The value or element.
-    pub(super) what: What,
-    /// How long its writer wants the record kept; `None` for ever. The record is kept as long as any live item requires
+    pub(super) payload: Payload,
+    /// The expiry that its writer has chosen; `None` for never. The record is kept as long as any live item requires
     /// it, so its expiry depends only on the items and not on their order of arrival.
     pub(super) expires: Option<WallTime>,
     pub(super) signature: Signature,
@@ -20,7 +20,7 @@ pub(super) struct Item {
 
 /// A value of a register or an element of a set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum What {
+pub(super) enum Payload {
     /// A register value, and when it was put, by its writer's clock.
     Value(Hlc, Value),
     /// An element of a set.
@@ -29,8 +29,8 @@ pub(super) enum What {
 
 impl Item {
     /// An item that isn't signed yet.
-    pub(super) const fn new(what: What, expires: Option<WallTime>) -> Self {
-        Item { signer: None, what, expires, signature: UNSIGNED }
+    pub(super) const fn new(payload: Payload, expires: Option<WallTime>) -> Self {
+        Item { signer: None, payload, expires, signature: UNSIGNED }
     }
 
     /// The member that has signed it, given its dot.
@@ -44,15 +44,15 @@ impl Item {
     }
 
     pub(super) fn kind(&self) -> Kind {
-        match self.what {
-            What::Value(..) => Kind::Register,
-            What::Element(_) => Kind::Set,
+        match self.payload {
+            Payload::Value(..) => Kind::Register,
+            Payload::Element(_) => Kind::Set,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        match &self.what {
-            What::Value(_, value) | What::Element(value) => value.as_bytes().len(),
+        match &self.payload {
+            Payload::Value(_, value) | Payload::Element(value) => value.as_bytes().len(),
         }
     }
 }

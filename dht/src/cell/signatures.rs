@@ -1,7 +1,7 @@
 //! Signing the parts of a cell, and checking them.
 
 use super::Cell;
-use super::item::What;
+use super::item::Payload;
 use crate::cell::CausalContext;
 use chinwag_base::{Key, NodeId, OverlayId, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Signer, UNSIGNED, Verifier};
@@ -10,10 +10,10 @@ use serde::Serialize;
 /// The domain of signed parts.
 const DOMAIN: &str = "chinwag dht 1";
 
-/// What a member signs. It includes the key, so that a part is valid in one cell only.
+/// The signed content. It includes the key, so that a part is valid in one cell only.
 #[derive(Serialize)]
 enum Signed<'a> {
-    Item(&'a Key, &'a Dot, &'a What, Option<WallTime>),
+    Item(&'a Key, &'a Dot, &'a Payload, Option<WallTime>),
     Removal(&'a Key, &'a CausalContext),
 }
 
@@ -24,7 +24,7 @@ impl Cell {
         let mut is_new = false;
         for (dot, item) in self.items.iter_mut().filter(|(_, item)| item.signature == UNSIGNED) {
             item.set_signer(dot, signer.id());
-            let content = Signed::Item(key, dot, &item.what, item.expires);
+            let content = Signed::Item(key, dot, &item.payload, item.expires);
             item.signature = signer.sign_content(DOMAIN, &content);
             is_new |= item.signature != UNSIGNED;
         }
@@ -39,7 +39,7 @@ impl Cell {
     /// Whether each part was signed by the member that it names, for this key and overlay.
     pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
         self.items.iter().all(|(dot, item)| {
-            let content = Signed::Item(key, dot, &item.what, item.expires);
+            let content = Signed::Item(key, dot, &item.payload, item.expires);
             verifier.verify_content(item.signer(dot), (DOMAIN, &content), &item.signature, overlay)
         }) && self.removals.iter().all(|(dots, proof)| {
             let content = Signed::Removal(key, dots);
@@ -47,7 +47,7 @@ impl Cell {
         })
     }
 
-    /// Drops the parts that other members have signed.
+    /// Drops the parts whose signers may not write.
     pub(crate) fn retain(&mut self, may_write: impl Fn(&NodeId) -> bool) {
         self.items.retain(|dot, item| may_write(&item.signer(dot)));
         self.removals.retain(may_write);

@@ -2,7 +2,7 @@
 
 use super::removals::Proof;
 use super::*;
-use crate::testing::{HERE, NOW, any_cell, change, node, put, replica, signer};
+use crate::testing::{NOW, OVERLAY, any_cell, change, node, put, replica, signer};
 use chinwag_base::{Key, OverlayId, Value, codec};
 use chinwag_crdt::{UNSIGNED, Verifier};
 use proptest::prelude::*;
@@ -11,8 +11,8 @@ fn value(text: &str) -> Value {
     Value::new(text.as_bytes()).unwrap()
 }
 
-fn dot(who: u8, counter: u64) -> Dot {
-    Dot::new(replica(who), counter)
+fn dot(writer: u8, counter: u64) -> Dot {
+    Dot::new(replica(writer), counter)
 }
 
 fn at(ms: u64) -> Hlc {
@@ -36,7 +36,7 @@ fn after(cell: &Cell, changes: &[&Cell]) -> Cell {
 }
 
 #[test]
-fn a_put_replaces_what_it_has_seen_and_stands_beside_what_it_has_not() {
+fn a_put_replaces_seen_values_and_keeps_concurrent_ones() {
     let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), at(10), None).unwrap();
     let two = one.plan(&Edit::Set(value("two")), dot(2, 1), at(5), None).unwrap();
     assert_eq!(shown(&after(&one, &[&two])), ["two"], "whatever the clocks say");
@@ -49,14 +49,14 @@ fn a_put_replaces_what_it_has_seen_and_stands_beside_what_it_has_not() {
 }
 
 #[test]
-fn a_delete_removes_what_it_has_seen_and_nothing_comes_back() {
+fn a_delete_removes_only_seen_values_permanently() {
     let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), at(1), None).unwrap();
-    let gone = one.plan(&Edit::Delete, dot(2, 1), at(2), None).unwrap();
+    let deleted = one.plan(&Edit::Delete, dot(2, 1), at(2), None).unwrap();
     let concurrent = one.plan(&Edit::Set(value("two")), dot(3, 1), at(1), None).unwrap();
-    assert!(after(&gone, &[&one, &one]).is_deleted());
-    assert_eq!(shown(&after(&one, &[&gone, &concurrent])), ["two"]);
+    assert!(after(&deleted, &[&one, &one]).is_deleted());
+    assert_eq!(shown(&after(&one, &[&deleted, &concurrent])), ["two"]);
     assert_eq!(Cell::new().plan(&Edit::Delete, dot(1, 2), at(3), None), Err(CellError::NoSuchRecord));
-    assert_eq!(gone.plan(&Edit::Delete, dot(1, 2), at(3), None), Err(CellError::NoSuchRecord));
+    assert_eq!(deleted.plan(&Edit::Delete, dot(1, 2), at(3), None), Err(CellError::NoSuchRecord));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn concurrent_values_beyond_a_records_size_are_refused_and_change_nothing() {
     let mut cell = full.clone();
     assert_eq!(cell.join(&put(14)), Err(CellError::Full));
     assert_eq!(cell, full);
-    // A write that has seen them makes room.
+    // A write that has seen them frees the space.
     let one = full.plan(&Edit::Set(value("small")), dot(9, 2), at(2), None).unwrap();
     assert_eq!(shown(&after(&full, &[&one])), ["small"]);
 }
@@ -97,18 +97,18 @@ fn key() -> Key {
 }
 
 fn verify(cell: &Cell, key: &str) -> bool {
-    cell.verify(&key.parse().unwrap(), &Verifier::default(), HERE)
+    cell.verify(&key.parse().unwrap(), &Verifier::default(), OVERLAY)
 }
 
-/// What a hostile owner may try: it changes a part, signs it itself, or takes one from elsewhere.
+/// A hostile owner changes a part, signs it itself, or takes one from elsewhere.
 #[test]
-fn a_value_or_a_removal_in_the_name_of_another_member_is_not_genuine() {
+fn a_forged_value_or_removal_fails_verification() {
     let one = put(1, 1, "one");
     let two = change(&one, &Edit::Set(value("two")), 1, 2);
     assert!(verify(&one, "k") && verify(&two, "k"));
     assert!(!verify(&one, "other"), "a value of another key");
-    let gone = change(&one, &Edit::Delete, 1, 2);
-    assert!(verify(&gone, "k") && !verify(&gone, "other"), "a removal of another key");
+    let deleted = change(&one, &Edit::Delete, 1, 2);
+    assert!(verify(&deleted, "k") && !verify(&deleted, "other"), "a removal of another key");
     let elsewhere = OverlayId::from_bytes([2; 16]);
     assert!(!two.verify(&key(), &Verifier::default(), elsewhere));
 
@@ -118,7 +118,10 @@ fn a_value_or_a_removal_in_the_name_of_another_member_is_not_genuine() {
         assert_ne!(forged, two);
         !verify(&forged, "k")
     };
-    assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.what = What::Element(value("x")))));
+    assert!(invented(&|cell| cell
+        .items
+        .values_mut()
+        .for_each(|item| item.payload = Payload::Element(value("x")))));
     assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.expires = Some(NOW))));
     assert!(invented(&|cell| cell.items.iter_mut().for_each(|(dot, item)| item.set_signer(dot, node(2)))));
     let (_, &proof) = two.removals.iter().next().unwrap();
@@ -159,13 +162,13 @@ fn later_writes_replace_the_removals_that_they_have_seen() {
     // Concurrent ones stay, until a write has seen all of them.
     let concurrent: Vec<Cell> = (6..9).map(|n| change(&register, &Edit::Set(value("y")), n, 1)).collect();
     let all = after(&register, &concurrent.iter().collect::<Vec<_>>());
-    assert_eq!((all.items.len(), all.removals.len()), (3, 1), "they have removed the same");
+    assert_eq!((all.items.len(), all.removals.len()), (3, 1), "their removals are equal");
     let last = change(&all, &Edit::Delete, 1, 200);
     assert_eq!(after(&all, &[&last]), last);
 }
 
 #[test]
-fn an_item_that_no_removal_can_name_is_refused() {
+fn an_item_with_counter_zero_is_refused() {
     for counter in [0, 1] {
         let bytes = codec::encode(&change(&Cell::new(), &Edit::Add(value("a")), 1, counter));
         assert_eq!(codec::decode::<1_000, Cell>(&bytes).is_ok(), counter > 0);

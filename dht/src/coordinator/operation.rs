@@ -18,7 +18,7 @@ use std::time::Duration;
 const STAND_INS_MAX: usize = 4;
 /// Members after the owners that a find asks too, because they may have been owners recently.
 const FIND_EXTRA_MEMBERS: usize = 2;
-/// How long a find waits for late answers. Short, because a person waits for it.
+/// Short, because a person waits for it.
 const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The receiver of an operation's result.

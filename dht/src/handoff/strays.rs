@@ -8,7 +8,7 @@ use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a stray is kept after all its owners have confirmed it.
+/// Time that a stray is kept after all its owners have confirmed it.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Minimum interval of the search for strays to delete.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

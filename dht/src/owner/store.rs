@@ -148,7 +148,7 @@ pub(crate) struct DigestChange {
 struct Row {
     entry: Arc<IndexEntry>,
     is_hidden: bool,
-    /// What other owners see of it, and the digest of that.
+    /// The entry as other owners see it, and its digest.
     shown: Option<(Arc<IndexEntry>, Digest)>,
 }
 
@@ -179,7 +179,7 @@ impl Store {
     pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         let row = self.rows.get(id)?;
         let shown = row.shown.as_ref().map(|(entry, _)| entry);
-        [&row.entry].into_iter().chain(shown).find(|entry| !entry.has_ended(now))
+        [&row.entry].into_iter().chain(shown).find(|entry| !entry.has_expired(now))
     }
 
     /// The digest of the durable row, as other owners see it.
@@ -199,7 +199,7 @@ impl Store {
     /// The row including staged changes.
     pub fn newest(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
-            Some(Change::Write { entry, .. }) => Some(entry).filter(|entry| !entry.has_ended(now)),
+            Some(Change::Write { entry, .. }) => Some(entry).filter(|entry| !entry.has_expired(now)),
             Some(Change::Delete) => None,
             None => self.get(id, now),
         }
@@ -207,7 +207,7 @@ impl Store {
 
     /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable
     /// state. New values replace those that are hidden at `now`. A client's put must not exceed the size limit of a cell; records
-    /// handed over by owners (`forwarded`) were already acknowledged and may.
+    /// handed off by owners (`forwarded`) were already acknowledged and may.
     ///
     /// # Errors
     /// [`PutError`]; nothing has changed.
@@ -229,9 +229,9 @@ impl Store {
             if joined == **before {
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
-            if !before.has_ended(now) || joined.has_ended(now) || entry.cell().is_none() {
+            if !before.has_expired(now) || joined.has_expired(now) || entry.cell().is_none() {
                 entry = joined;
-            } else if let Some(mut tombstone) = before.entombed(self.uptime) {
+            } else if let Some(mut tombstone) = before.to_tombstone(self.uptime) {
                 tombstone.join(&entry)?;
                 entry = tombstone;
             }
@@ -243,7 +243,7 @@ impl Store {
         if adds && !forwarded && entry.cell().is_some_and(Cell::is_too_large) {
             return Err(CellError::Full.into());
         }
-        self.check_room(&id, &entry)?;
+        self.check_capacity(&id, &entry)?;
         self.unstage(&id);
         self.all_staged.add(&entry);
         self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob });
@@ -262,7 +262,7 @@ impl Store {
     /// Stages the remainder of a row whose retention has ended: a tombstone, or nothing. Returns false if another change is
     /// staged for it.
     pub(super) fn stage_expiry(&mut self, id: Id) -> bool {
-        match self.rows.get(&id).and_then(|row| row.entry.entombed(self.uptime)) {
+        match self.rows.get(&id).and_then(|row| row.entry.to_tombstone(self.uptime)) {
             Some(tombstone) => self.stage_row(id, tombstone),
             None => self.stage_delete(id),
         }
@@ -381,7 +381,7 @@ impl Store {
     }
 
     /// Whether `entry` fits if it replaces the current row. Staged changes count too.
-    fn check_room(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
+    fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
         let before = self.rows.get(id).map(|row| &row.entry);
         let limits = self.limits;
         if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
@@ -420,7 +420,8 @@ impl Store {
             self.publishers.entry(entry.publisher).or_default().add(&entry);
         }
         self.deadlines.insert(id, &entry, is_hidden);
-        let shown = if is_hidden { entry.entombed(self.uptime).map(Arc::new) } else { Some(entry.clone()) };
+        let shown =
+            if is_hidden { entry.to_tombstone(self.uptime).map(Arc::new) } else { Some(entry.clone()) };
         let shown = shown.map(|shown| (shown.clone(), shown.digest()));
         self.rows.insert(id, Row { entry, is_hidden, shown });
     }
@@ -462,7 +463,7 @@ mod tests {
     }
 
     /// Stages and applies a record.
-    fn take(store: &mut Store, record: ValidRecord) -> Result<(), PutError> {
+    fn store_durably(store: &mut Store, record: ValidRecord) -> Result<(), PutError> {
         if let Some(id) = store.stage(record, false, NOW)? {
             let change = store.staged(&id).unwrap().clone();
             store.apply(id, &change);
@@ -471,14 +472,14 @@ mod tests {
     }
 
     #[test]
-    fn reads_see_what_is_durable_and_puts_join_what_is_staged() {
+    fn reads_see_the_durable_state_and_puts_join_the_staged_one() {
         let mut store = Store::default();
         let first = store.stage(record("k", put(1, 1, "one")), false, NOW).unwrap().unwrap();
         assert_eq!(store.get(&first, NOW), None);
-        let at_disk = store.staged(&first).unwrap().clone();
+        let in_flight = store.staged(&first).unwrap().clone();
         // A second put arrives while the first is being written.
         store.stage(record("k", put(2, 1, "two")), false, NOW).unwrap().unwrap();
-        store.apply(first, &at_disk);
+        store.apply(first, &in_flight);
         assert!(store.get(&first, NOW).unwrap().cell().unwrap().includes(&put(1, 1, "one")));
         let both = store.newest(&first, NOW).unwrap().cell().unwrap().clone();
         assert!(both.includes(&put(1, 1, "one")) && both.includes(&put(2, 1, "two")));
@@ -491,12 +492,12 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_keeps_late_copies_away_and_ends() {
+    fn a_tombstone_blocks_late_copies_until_it_is_deleted() {
         let mut store = Store::default();
         let one = put(1, 1, "one");
-        take(&mut store, record("k", one.clone())).unwrap();
-        let gone = one.plan(&Edit::Delete, Dot::new(replica(2), 1), Hlc::ZERO, None).unwrap();
-        take(&mut store, record("k", gone)).unwrap();
+        store_durably(&mut store, record("k", one.clone())).unwrap();
+        let deleted = one.plan(&Edit::Delete, Dot::new(replica(2), 1), Hlc::ZERO, None).unwrap();
+        store_durably(&mut store, record("k", deleted)).unwrap();
         assert_eq!(store.stage(record("k", one), false, NOW), Ok(None), "a late copy does not come back");
         let entry = store.get(&id("k"), NOW).unwrap();
         assert!(entry.is_tombstone());
@@ -508,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blobs_bytes_are_written_once_and_its_end_is_the_later_one() {
+    fn a_blob_is_written_once_and_the_later_expiry_wins() {
         let mut store = Store::default();
         let first = store.stage(blob(b"hello", 1), false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
@@ -519,7 +520,7 @@ mod tests {
         let change = store.staged(&first).unwrap().clone();
         assert!(matches!(&change, Change::Write { blob: None, entry } if entry.expires.is_none()));
         store.apply(first, &change);
-        assert_eq!(store.stage(blob(b"hello", 1), false, NOW), Ok(None), "a shorter life changes nothing");
+        assert_eq!(store.stage(blob(b"hello", 1), false, NOW), Ok(None), "an earlier expiry changes nothing");
         assert_eq!(store.usage().blob_bytes, 5);
     }
 
@@ -533,25 +534,28 @@ mod tests {
             publisher_bytes_max: 3 * RECORD_OVERHEAD_BYTES + 600,
         };
         let mut store = Store::new(limits);
-        take(&mut store, blob(&[1; 500], 1)).unwrap();
-        let refused = take(&mut store, blob(&[2; 500], 1));
+        store_durably(&mut store, blob(&[1; 500], 1)).unwrap();
+        let refused = store_durably(&mut store, blob(&[2; 500], 1));
         assert!(matches!(refused, Err(PutError::PublisherBytes { .. })), "{refused:?}");
-        let refused = take(&mut store, blob(&[2; 501], 2));
+        let refused = store_durably(&mut store, blob(&[2; 501], 2));
         assert_eq!(refused, Err(PutError::Blobs { bytes_max: 1_000, bytes: 500 }));
-        take(&mut store, blob(b"a", 1)).unwrap();
-        take(&mut store, blob(b"b", 1)).unwrap();
-        assert_eq!(take(&mut store, blob(b"c", 1)), Err(PutError::PublisherRecords { records_max: 3 }));
+        store_durably(&mut store, blob(b"a", 1)).unwrap();
+        store_durably(&mut store, blob(b"b", 1)).unwrap();
+        assert_eq!(
+            store_durably(&mut store, blob(b"c", 1)),
+            Err(PutError::PublisherRecords { records_max: 3 })
+        );
         let big = "x".repeat(3 * RECORD_OVERHEAD_BYTES);
-        let refused = take(&mut store, record("k", put(2, 1, &big)));
+        let refused = store_durably(&mut store, record("k", put(2, 1, &big)));
         assert!(matches!(refused, Err(PutError::Memory { .. })), "{refused:?}");
-        take(&mut store, blob(b"d", 2)).unwrap();
-        assert_eq!(take(&mut store, blob(b"e", 2)), Err(PutError::Records { records_max: 4 }));
-        take(&mut store, blob(b"d", 2)).unwrap();
+        store_durably(&mut store, blob(b"d", 2)).unwrap();
+        assert_eq!(store_durably(&mut store, blob(b"e", 2)), Err(PutError::Records { records_max: 4 }));
+        store_durably(&mut store, blob(b"d", 2)).unwrap();
     }
 
     proptest! {
         #[test]
-        fn bounds_hold_and_counts_are_true_whatever_is_put(
+        fn limits_and_usage_counts_hold_for_any_puts(
             puts in proptest::collection::vec((any_record(), any::<u8>()), 0..60),
         ) {
             let limits = StoreLimits {
@@ -587,7 +591,7 @@ mod tests {
         }
 
         #[test]
-        fn owners_that_took_the_same_records_in_any_order_agree(
+        fn stores_converge_for_any_order_of_puts(
             records in proptest::collection::vec(any_record(), 0..20),
             seed in any::<usize>(),
         ) {
@@ -597,7 +601,7 @@ mod tests {
             other.reverse();
             let fill = |records: Vec<ValidRecord>| {
                 let mut store = Store::default();
-                records.into_iter().for_each(|record| take(&mut store, record).unwrap());
+                records.into_iter().for_each(|record| store_durably(&mut store, record).unwrap());
                 store.rows.into_iter().map(|(id, row)| (id, row.entry.digest())).collect::<Vec<_>>()
             };
             prop_assert_eq!(fill(valid), fill(other));

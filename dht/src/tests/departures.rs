@@ -12,7 +12,7 @@ fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     keys
 }
 
-fn hand_over(world: &mut World, n: u8) {
+fn leave_and_hand_off(world: &mut World, n: u8) {
     world.set_leaving(n, true);
     world.run_until(ms(30_000), "the hand-off", |world| world.dht(n).sole_copies() == 0);
 }
@@ -28,16 +28,16 @@ fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
 }
 
 #[test]
-fn a_stop_lowers_the_majority_of_open_requests_but_no_explicit_quorum() {
+fn a_stopped_member_lowers_default_quorums_but_not_explicit_ones() {
     let mut world = World::of(2);
     world.put(1, "motto", "hello");
     world.hang(2);
-    let asks = [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(2) }];
-    let requests = asks.map(|op| world.submit(1, op));
+    let ops = [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(2) }];
+    let requests = ops.map(|op| world.submit(1, op));
     world.run(ms(1_000));
     world.stop(2);
     world.run(ms(5_000));
-    let [read, written, strict] = requests.map(|request| world.answered(request).unwrap());
+    let [read, written, strict] = requests.map(|request| world.take_reply(request).unwrap());
     assert_eq!(values(&read), ["hello"]);
     assert!(matches!(written.result, Ok(Outcome::Stored { holders: 1, .. })), "{written:?}");
     assert_eq!(strict.result, Err(DhtError::Timeout { answered: 1, needed: 2 }));
@@ -58,19 +58,19 @@ fn a_miss_names_the_offline_members() {
         (edit("ticket", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
     ];
     for (op, result) in misses {
-        let (reply, _) = world.asked(2, op);
+        let (reply, _) = world.execute_op(2, op);
         assert_eq!((reply.result, reply.unasked), (result, vec![node(1)]));
     }
     world.restart(1);
     assert_eq!(world.get(2, "ticket"), ["42"]);
-    assert_eq!(world.asked(2, get("other")).0.unasked, [], "all members are online");
+    assert_eq!(world.execute_op(2, get("other")).0.unasked, [], "all members are online");
 }
 
 #[test]
 fn a_miss_names_an_owner_that_did_not_answer() {
     let mut world = World::of(3);
     world.hang(3);
-    let (reply, _) = world.asked(1, get("k"));
+    let (reply, _) = world.execute_op(1, get("k"));
     assert_eq!((reply.result, reply.unasked), (Ok(Outcome::Found(None)), vec![node(3)]));
 }
 
@@ -78,12 +78,12 @@ fn a_miss_names_an_owner_that_did_not_answer() {
 fn a_leaving_member_hands_over_records_that_only_it_holds() {
     let mut world = World::of(1);
     let keys = put_many(&mut world, 1, 300);
-    world.asked(1, RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
+    world.execute_op(1, RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
     world.set_leaving(1, true);
     world.run(ms(60_000));
     assert_eq!(world.dht(1).sole_copies(), 301, "no other member is online");
     world.join();
-    hand_over(&mut world, 1);
+    leave_and_hand_off(&mut world, 1);
     world.kill(1);
     assert_eq!(world.disk(2).blobs.len(), 1);
     assert!(keys.iter().all(|key| world.get(2, key) == [key.as_str()]));
@@ -94,11 +94,11 @@ fn next_owners_keep_the_records_while_the_leaving_member_is_still_online() {
     let mut world = World::new(4, Config { owners: 1, ..Config::default() }, 1);
     let keys = put_many(&mut world, 1, 100);
     world.run(ms(120_000));
-    let entry = world.dht(2).sole_copies();
-    assert!(entry > 0);
-    hand_over(&mut world, 2);
+    let records = world.dht(2).sole_copies();
+    assert!(records > 0);
+    leave_and_hand_off(&mut world, 2);
     world.run(ms(300_000));
-    assert_eq!((world.dht(2).sole_copies(), world.disk(2).index.len()), (0, entry), "it deletes nothing");
+    assert_eq!((world.dht(2).sole_copies(), world.disk(2).index.len()), (0, records), "it deletes nothing");
     world.kill(2);
     assert!(keys.iter().all(|key| world.get(3, key) == [key.as_str()]));
 }
@@ -112,7 +112,7 @@ fn members_that_leave_together_do_not_rely_on_each_other() {
     world.run(ms(120_000));
     assert_eq!([1, 2].map(|n| world.dht(n).sole_copies()), [10, 10]);
     world.set_leaving(2, false);
-    hand_over(&mut world, 1);
+    leave_and_hand_off(&mut world, 1);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_record_that_the_next_owner_refuses_stays_a_sole_copy() {
     world.set_leaving(1, true);
     world.run(ms(120_000));
     assert_eq!(world.dht(1).sole_copies(), 3);
-    assert_eq!(world.asked(2, get("key/0")).0.unasked, [node(1)]);
+    assert_eq!(world.execute_op(2, get("key/0")).0.unasked, [node(1)]);
     world.disk(2).full = false;
     world.run_until(ms(60_000), "the hand-off", |world| world.dht(1).sole_copies() == 0);
 }
@@ -133,7 +133,7 @@ fn a_record_that_the_next_owner_refuses_stays_a_sole_copy() {
 #[test]
 fn a_member_that_cancels_its_departure_is_an_owner_again() {
     let mut world = World::of(3);
-    hand_over(&mut world, 3);
+    leave_and_hand_off(&mut world, 3);
     world.run(ms(1_000));
     world.put(3, "k", "hello");
     assert_eq!(world.holders(&cell("k")), [1, 2].into());
@@ -147,6 +147,6 @@ fn a_blob_get_without_any_owner_is_a_miss() {
     let mut world = World::of(1);
     world.set_leaving(1, true);
     let (reply, _) =
-        world.asked(1, RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"photo")), quorum: None });
+        world.execute_op(1, RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"photo")), quorum: None });
     assert_eq!(reply.result, Ok(Outcome::Found(None)));
 }

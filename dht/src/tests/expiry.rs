@@ -19,7 +19,7 @@ fn put_both_for(world: &mut World, ttl_ms: u64) {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     let cell = RecordOp::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
     for op in [cell, RecordOp::PutBlob { bytes: (*b"photo").into(), expires, quorum: None }] {
-        assert!(world.asked(1, op).0.result.is_ok());
+        assert!(world.execute_op(1, op).0.result.is_ok());
     }
 }
 
@@ -33,7 +33,7 @@ fn delete_while_one_is_off() -> World {
     world.put(1, "k", "hello");
     world.run(ms(1_000));
     world.stop(3);
-    assert!(world.asked(1, edit("k", Edit::Delete)).0.result.is_ok());
+    assert!(world.execute_op(1, edit("k", Edit::Delete)).0.result.is_ok());
     world
 }
 
@@ -41,10 +41,10 @@ fn delete_while_one_is_off() -> World {
 fn a_clock_that_is_ahead_hides_records_and_deletes_none() {
     let mut world = world_of(1);
     put_both_for(&mut world, DAY_MS);
-    world.set_ahead(1, 365 * DAY_MS as i64);
+    world.set_clock_offset(1, 365 * DAY_MS as i64);
     world.run(ms(HOUR_MS));
     assert_eq!((world.get(1, "k").len(), world.dht(1).store().after(None).count()), (0, 0));
-    world.set_ahead(1, 0);
+    world.set_clock_offset(1, 0);
     world.run(ms(1_000));
     assert_eq!(world.get(1, "k"), ["x"]);
     assert_eq!((world.dht(1).store().after(None).count(), world.disk(1).blobs.len()), (2, 1));
@@ -65,12 +65,12 @@ fn the_ttl_is_summed_over_restarts() {
 }
 
 #[test]
-fn a_hand_off_passes_on_the_remaining_ttl_whatever_the_receivers_clock_says() {
+fn a_hand_off_preserves_the_remaining_ttl_despite_clock_skew() {
     let mut world = world_of(1);
     put_both_for(&mut world, DAY_MS);
     world.run(ms(10 * HOUR_MS));
     world.join();
-    world.set_ahead(2, 13 * HOUR_MS as i64);
+    world.set_clock_offset(2, 13 * HOUR_MS as i64);
     world.run(ms(14 * HOUR_MS - 1_000));
     assert_eq!(rows(&mut world, 2), 2);
     world.run(ms(2_000));
@@ -95,7 +95,7 @@ fn hidden_records_cause_no_traffic() {
 #[test]
 fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
     let mut world = delete_while_one_is_off();
-    world.set_ahead(2, 3_650 * DAY_MS as i64);
+    world.set_clock_offset(2, 3_650 * DAY_MS as i64);
     world.run(ms(365 * DAY_MS));
     assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
     world.restart(3);
@@ -106,7 +106,7 @@ fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
 }
 
 #[test]
-fn members_may_be_in_sync_at_different_times_and_in_different_processes() {
+fn a_tombstone_is_deleted_after_members_sync_at_different_times() {
     let mut world = delete_while_one_is_off();
     world.run(ms(DAY_MS));
     world.stop(2);

@@ -82,7 +82,7 @@ fn an_idle_overlay_sends_little() {
 }
 
 #[test]
-fn republishing_many_records_takes_one_exchange_an_owner() {
+fn resyncing_many_records_takes_one_exchange_per_owner() {
     let mut world = World::new(3, Config { owners: 2, ..Config::default() }, 1);
     for key in keys(500) {
         world.put(1, &key, "x");
@@ -93,7 +93,7 @@ fn republishing_many_records_takes_one_exchange_an_owner() {
     world.restart(2);
     world.run(ms(60_000));
     let offers = world.sent.get("offer").copied().unwrap_or_default();
-    let forwarded = world.sent.get("passed on").copied().unwrap_or_default();
+    let forwarded = world.sent.get("forwarded").copied().unwrap_or_default();
     assert!(offers <= 2 * 2 * 3, "{:?}", world.sent);
     // While the third node was away, the other two owned all records.
     assert!(forwarded <= 500, "{:?}", world.sent);
@@ -111,15 +111,15 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
     world.restart(2);
     world.run(ms(5_000));
     assert!(!world.holders(&cell("k")).contains(&2), "its disk is full");
-    let at_work = |world: &World| [1, 3].map(|n| world.dht(n).pending_hand_offs());
-    assert_eq!(at_work(&world), [1, 1], "it is not forgotten");
+    let pending = |world: &World| [1, 3].map(|n| world.dht(n).pending_hand_offs());
+    assert_eq!(pending(&world), [1, 1], "it is not forgotten");
     let offers = world.sent["offer"];
     world.run(ms(20_000));
     assert_eq!(world.sent["offer"], offers, "it is left alone for a while");
     world.disk(2).full = false;
     world.run(ms(30_000));
     assert!(world.owners_agree(&cell("k")));
-    assert_eq!(at_work(&world), [0, 0]);
+    assert_eq!(pending(&world), [0, 0]);
 }
 
 #[test]
@@ -136,11 +136,11 @@ fn a_refused_record_does_not_block_the_others() {
             expires: expires.filter(|_| n % 20 == 0),
             quorum: None,
         };
-        assert!(world.asked(1, op).0.result.is_ok());
+        assert!(world.execute_op(1, op).0.result.is_ok());
     }
     // By its clock some of them have expired.
     world.restart(2);
-    world.set_ahead(2, 2 * 3_600_000);
+    world.set_clock_offset(2, 2 * 3_600_000);
     world.run(ms(20_000));
     let lacking: Vec<usize> = (0..100).filter(|n| !world.holders(&cell(&keys[*n])).contains(&2)).collect();
     assert_eq!(lacking, [0, 20, 40, 60, 80]);
@@ -156,7 +156,7 @@ fn deleted_records_do_not_come_back_with_an_owner_that_was_away() {
     world.run(ms(100));
     world.kill(4);
     world.run(ms(10_000));
-    assert!(world.asked(1, edit("k", crate::Edit::Delete)).0.result.is_ok());
+    assert!(world.execute_op(1, edit("k", crate::Edit::Delete)).0.result.is_ok());
     world.run(ms(10_000));
     world.restart(4);
     world.run(ms(10_000));

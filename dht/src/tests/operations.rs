@@ -13,10 +13,10 @@ fn blob(bytes: &[u8]) -> RecordOp {
 }
 
 /// A member that doesn't own the key, and the owners.
-fn outsider(world: &World, key: &RecordKey) -> (u8, Vec<u8>) {
+fn non_owner_and_owners(world: &World, key: &RecordKey) -> (u8, Vec<u8>) {
     let owners = world.owners(key);
-    let outsider = world.up().into_iter().find(|n| !owners.contains(n)).unwrap();
-    (outsider, owners)
+    let non_owner = world.up().into_iter().find(|n| !owners.contains(n)).unwrap();
+    (non_owner, owners)
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn a_put_and_a_get_take_one_round_trip_from_any_member() {
                 matches!(reply.result, Ok(Outcome::Stored { holders, owners, .. }) if holders > owners / 2)
             );
             assert!(took <= ROUND_TRIP + 3 * DISK, "{nodes} nodes: a put took {took:?}");
-            let (reply, took) = world.asked(nodes + 1 - n, get(&key));
+            let (reply, took) = world.execute_op(nodes + 1 - n, get(&key));
             assert_eq!(values(&reply), ["hello"]);
             assert!(took <= ROUND_TRIP + DISK, "{nodes} nodes: a get took {took:?}");
         }
@@ -38,7 +38,7 @@ fn a_put_and_a_get_take_one_round_trip_from_any_member() {
 }
 
 #[test]
-fn one_node_alone_keeps_records_too() {
+fn a_single_node_stores_and_reads_records() {
     let mut world = World::of(1);
     assert_eq!(world.get(1, "k"), [""; 0]);
     assert!(world.put(1, "k", "hello").0.result.is_ok());
@@ -46,15 +46,15 @@ fn one_node_alone_keeps_records_too() {
 }
 
 #[test]
-fn a_put_replaces_what_was_there_even_if_it_had_not_seen_it() {
+fn a_put_replaces_an_unseen_older_value_in_a_second_round_trip() {
     let mut world = World::of(16);
-    let (stranger, owners) = outsider(&world, &cell("k"));
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(owners[0], "k", "one");
     // This member hasn't seen the value: the put takes two round trips.
-    let (_, took) = world.put(stranger, "k", "two");
+    let (_, took) = world.put(non_owner, "k", "two");
     assert!(took > ROUND_TRIP && took <= 2 * ROUND_TRIP + 5 * DISK, "{took:?}");
     assert_eq!(world.get(owners[1], "k"), ["two"]);
-    let (_, took) = world.put(stranger, "k", "three");
+    let (_, took) = world.put(non_owner, "k", "three");
     assert!(took <= ROUND_TRIP + 3 * DISK, "{took:?}");
     assert_eq!(world.get(owners[2], "k"), ["three"]);
 }
@@ -65,7 +65,7 @@ fn concurrent_puts_are_all_kept_until_one_has_seen_them() {
     let requests: Vec<_> = (1..=4).map(|n| world.submit(n, put("k", &format!("from {n}")))).collect();
     world.run(ms(1_000));
     for request in requests {
-        assert!(world.answered(request).unwrap().result.is_ok());
+        assert!(world.take_reply(request).unwrap().result.is_ok());
     }
     let seen: BTreeSet<String> = world.get(9, "k").into_iter().collect();
     assert_eq!(seen.len(), 4, "{seen:?}");
@@ -74,19 +74,19 @@ fn concurrent_puts_are_all_kept_until_one_has_seen_them() {
 }
 
 #[test]
-fn sets_grow_and_shrink_from_everywhere() {
+fn set_elements_can_be_added_and_removed_through_any_member() {
     let mut world = World::of(16);
     let requests: Vec<_> =
         (1..=6).map(|n| world.submit(n, edit("fruit", Edit::Add(value(&format!("fruit {n}")))))).collect();
     world.run(ms(500));
-    assert!(requests.into_iter().all(|request| world.answered(request).unwrap().result.is_ok()));
+    assert!(requests.into_iter().all(|request| world.take_reply(request).unwrap().result.is_ok()));
     assert_eq!(world.get(7, "fruit").len(), 6);
-    let (reply, _) = world.asked(8, edit("fruit", Edit::Remove(value("fruit 3"))));
+    let (reply, _) = world.execute_op(8, edit("fruit", Edit::Remove(value("fruit 3"))));
     assert!(reply.result.is_ok());
     let left = world.get(9, "fruit");
     assert_eq!(left.len(), 5);
     assert!(!left.contains(&"fruit 3".to_owned()));
-    let (reply, _) = world.asked(8, edit("fruit", Edit::Remove(value("fruit 3"))));
+    let (reply, _) = world.execute_op(8, edit("fruit", Edit::Remove(value("fruit 3"))));
     assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchElement)));
 }
 
@@ -94,24 +94,24 @@ fn sets_grow_and_shrink_from_everywhere() {
 fn a_delete_is_visible_and_deleting_nothing_is_an_error() {
     let mut world = World::of(16);
     world.put(1, "k", "hello");
-    assert!(world.asked(2, edit("k", Edit::Delete)).0.result.is_ok());
+    assert!(world.execute_op(2, edit("k", Edit::Delete)).0.result.is_ok());
     assert_eq!(world.get(3, "k"), [""; 0]);
-    let (reply, _) = world.asked(4, edit("k", Edit::Delete));
+    let (reply, _) = world.execute_op(4, edit("k", Edit::Delete));
     assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchRecord)));
-    let (reply, _) = world.asked(4, edit("never", Edit::Delete));
+    let (reply, _) = world.execute_op(4, edit("never", Edit::Delete));
     assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchRecord)));
     world.put(5, "k", "again");
     assert_eq!(world.get(6, "k"), ["again"]);
 }
 
 #[test]
-fn a_hung_owner_costs_nothing_where_the_others_are_a_quorum() {
+fn a_hung_owner_adds_no_latency_if_the_others_form_a_quorum() {
     let mut world = World::of(32);
-    let (stranger, owners) = outsider(&world, &cell("k"));
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.hang(owners[1]);
-    let (_, took) = world.put(stranger, "k", "hello");
+    let (_, took) = world.put(non_owner, "k", "hello");
     assert!(took <= ROUND_TRIP + 3 * DISK, "from the first operation: {took:?}");
-    let (reply, took) = world.asked(stranger, get("k"));
+    let (reply, took) = world.execute_op(non_owner, get("k"));
     assert_eq!(values(&reply), ["hello"]);
     assert!(took <= ROUND_TRIP + DISK, "{took:?}");
 }
@@ -119,15 +119,15 @@ fn a_hung_owner_costs_nothing_where_the_others_are_a_quorum() {
 #[test]
 fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
     let mut world = World::of(32);
-    let (stranger, owners) = outsider(&world, &cell("k"));
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     for owner in &owners[..3] {
         world.hang(*owner);
     }
-    let (reply, took) = world.put(stranger, "k", "hello");
+    let (reply, took) = world.put(non_owner, "k", "hello");
     assert!(reply.result.is_ok(), "{reply:?}");
     assert!(took <= 5 * ROUND_TRIP, "{took:?}");
-    let late = reply.trace.iter().filter(|asked| asked.verdict == Verdict::Late).count();
-    let stand_ins = reply.trace.iter().filter(|asked| asked.rank >= 5).count();
+    let late = reply.trace.iter().filter(|attempt| attempt.verdict == Verdict::Late).count();
+    let stand_ins = reply.trace.iter().filter(|attempt| attempt.rank >= 5).count();
     assert!(late == 3 && stand_ins >= 1, "{:?}", reply.trace);
     assert_eq!(world.get(owners[4], "k"), ["hello"]);
     // The owners resume: all records move to them, and the stand-ins delete theirs.
@@ -144,21 +144,21 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
 #[test]
 fn stand_ins_that_hold_nothing_do_not_outvote_owners_that_are_late() {
     let mut world = World::of(32);
-    let (stranger, owners) = outsider(&world, &cell("k"));
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(owners[0], "k", "hello");
     world.run(ms(200));
     for all in [&owners[..], &owners[..3]] {
         for owner in all {
             world.hang(*owner);
         }
-        let request = world.submit(stranger, get("k"));
+        let request = world.submit(non_owner, get("k"));
         world.run(ms(1_500));
-        assert_eq!(world.answered(request), None, "no owner has answered yet");
+        assert_eq!(world.take_reply(request), None, "no owner has answered yet");
         for owner in all {
             world.resume(*owner);
         }
         world.run(ms(500));
-        assert_eq!(values(&world.answered(request).unwrap()), ["hello"]);
+        assert_eq!(values(&world.take_reply(request).unwrap()), ["hello"]);
     }
 }
 
@@ -167,22 +167,22 @@ fn a_blob_is_stored_and_read_despite_a_hung_holder() {
     let mut world = World::of(16);
     let bytes = vec![7; 200_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
-    let (stranger, owners) = outsider(&world, &key);
-    assert!(world.asked(stranger, blob(&bytes)).0.result.is_ok());
+    let (non_owner, owners) = non_owner_and_owners(&world, &key);
+    assert!(world.execute_op(non_owner, blob(&bytes)).0.result.is_ok());
     world.run(ms(200));
     let op = || RecordOp::Get { key: key.clone(), quorum: None };
-    let (reply, took) = world.asked(stranger, op());
+    let (reply, took) = world.execute_op(non_owner, op());
     assert_eq!(values(&reply), ["200000 bytes"]);
     assert_eq!(reply.trace.len(), 1, "one holder is enough: {:?}", reply.trace);
     assert!(took <= ROUND_TRIP + 2 * DISK, "{took:?}");
     for owner in &owners[..4] {
         world.hang(*owner);
     }
-    let (reply, took) = world.asked(stranger, op());
+    let (reply, took) = world.execute_op(non_owner, op());
     assert_eq!(values(&reply), ["200000 bytes"]);
     assert!(took < ms(1_000), "four of five hung: {took:?}");
     let missing = RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"nothing")), quorum: None };
-    let (reply, _) = world.asked(owners[4], missing);
+    let (reply, _) = world.execute_op(owners[4], missing);
     assert!(reply.result.is_err() || values(&reply).is_empty());
 }
 
@@ -191,7 +191,7 @@ fn an_unreachable_member_is_asked_once_it_connects() {
     let mut world = World::of(3);
     let bytes = vec![5; 1_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
-    world.asked(1, blob(&bytes));
+    world.execute_op(1, blob(&bytes));
     world.run(ms(200));
     // Node 3 has just started: its own copy is damaged, and it has no connections yet.
     let disk = world.disk(3);
@@ -200,14 +200,14 @@ fn an_unreachable_member_is_asked_once_it_connects() {
     world.link(3, 2, false);
     let request = world.submit(3, RecordOp::Get { key, quorum: None });
     world.run(ms(300));
-    assert_eq!(world.answered(request), None);
+    assert_eq!(world.take_reply(request), None);
     world.link(3, 2, true);
     world.run(ms(200));
-    assert_eq!(values(&world.answered(request).unwrap()), ["1000 bytes"]);
+    assert_eq!(values(&world.take_reply(request).unwrap()), ["1000 bytes"]);
 }
 
 #[test]
-fn a_read_repairs_the_owners_that_hold_less() {
+fn a_read_repairs_stale_owners() {
     let mut world = World::of(5);
     world.put(1, "k", "one");
     world.run(ms(100));
@@ -227,7 +227,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
     let mut world = World::of(5);
     let bytes = vec![9; 1_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
-    world.asked(1, blob(&bytes));
+    world.execute_op(1, blob(&bytes));
     world.run(ms(200));
     let flip = |world: &mut World, n: u8| {
         let disk = world.disk(n);
@@ -237,24 +237,24 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
     };
     // A read through the damaged owner detects it, and still succeeds.
     flip(&mut world, 2);
-    let (reply, _) = world.asked(2, RecordOp::Get { key: key.clone(), quorum: None });
+    let (reply, _) = world.execute_op(2, RecordOp::Get { key: key.clone(), quorum: None });
     assert_eq!(values(&reply), ["1000 bytes"]);
     world.run(ms(500));
-    let told =
+    let has_event =
         |world: &World, wanted: fn(&Event) -> bool| world.events.iter().any(|(_, event)| wanted(event));
-    assert!(told(&world, |event| matches!(event, Event::Damaged { .. })));
-    assert!(told(&world, |event| matches!(event, Event::Repaired { .. })));
+    assert!(has_event(&world, |event| matches!(event, Event::Damaged { .. })));
+    assert!(has_event(&world, |event| matches!(event, Event::Repaired { .. })));
     assert_eq!(&world.disk(2).blobs[&key.id()][..], &bytes[..]);
     // A blob that isn't read is found by the scrub.
     world.events.clear();
     flip(&mut world, 4);
     world.run(ms(60_000));
-    assert!(told(&world, |event| matches!(event, Event::Repaired { .. })));
+    assert!(has_event(&world, |event| matches!(event, Event::Repaired { .. })));
     assert_eq!(&world.disk(4).blobs[&key.id()][..], &bytes[..]);
 }
 
 #[test]
-fn a_full_disk_refuses_and_the_others_take_it() {
+fn a_put_succeeds_while_a_quorum_has_disk_space() {
     let mut world = World::of(5);
     world.disk(2).full = true;
     let (reply, _) = world.put(1, "k", "one");
@@ -266,7 +266,7 @@ fn a_full_disk_refuses_and_the_others_take_it() {
     }
     let (reply, _) = world.put(1, "other", "one");
     assert!(matches!(reply.result, Err(DhtError::Refused { why: Refusal::Disk(_) })), "{reply:?}");
-    // With free space, a repeated put is accepted, and the first record is handed over.
+    // With free space, a repeated put is accepted, and the first record is handed off.
     for n in 1..=4 {
         world.disk(n).full = false;
     }
@@ -276,25 +276,25 @@ fn a_full_disk_refuses_and_the_others_take_it() {
 }
 
 #[test]
-fn bad_requests_do_nothing() {
+fn invalid_requests_are_refused() {
     let mut world = World::of(3);
     let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(quorum) };
-    assert_eq!(world.asked(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
-    assert_eq!(world.asked(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
-    let (reply, _) = world.asked(1, blob(&vec![0; 300_000]));
+    assert_eq!(world.execute_op(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
+    assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
+    let (reply, _) = world.execute_op(1, blob(&vec![0; 300_000]));
     assert!(matches!(reply.result, Err(DhtError::Record(_))));
     world.put(1, "k", "register");
-    let (reply, _) = world.asked(1, edit("k", Edit::Add(value("x"))));
+    let (reply, _) = world.execute_op(1, edit("k", Edit::Add(value("x"))));
     assert!(matches!(reply.result, Err(DhtError::Cell(CellError::WrongKind { .. }))), "{reply:?}");
 }
 
 #[test]
-fn a_search_lists_the_holders() {
+fn a_find_lists_the_holders() {
     let mut world = World::of(16);
-    let (stranger, owners) = outsider(&world, &cell("k"));
-    world.put(stranger, "k", "hello");
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
+    world.put(non_owner, "k", "hello");
     world.run(ms(100));
-    let (reply, took) = world.asked(stranger, RecordOp::Find { key: cell("k") });
+    let (reply, took) = world.execute_op(non_owner, RecordOp::Find { key: cell("k") });
     assert_eq!(reply.result, Ok(Outcome::Traced));
     assert!(took <= ROUND_TRIP + DISK);
     let holders: Vec<_> =
@@ -303,13 +303,13 @@ fn a_search_lists_the_holders() {
     assert_eq!(reply.trace.iter().map(|a| a.rank).collect::<Vec<_>>(), (0..7).collect::<Vec<_>>());
     assert!(reply.trace.iter().all(|a| a.took.is_some_and(|took| took <= ROUND_TRIP)));
     // An owner that searches has its own answer at once, and still asks the others.
-    let (reply, _) = world.asked(owners[0], RecordOp::Find { key: cell("k") });
+    let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(reply.trace.len(), 7);
     assert_eq!(reply.trace.iter().filter(|a| a.verdict == Verdict::Holds).count(), owners.len());
-    let (reply, _) = world.asked(stranger, edit("k", Edit::Delete));
+    let (reply, _) = world.execute_op(non_owner, edit("k", Edit::Delete));
     assert!(reply.result.is_ok(), "{reply:?}");
     world.run(ms(100));
-    let (reply, _) = world.asked(owners[0], RecordOp::Find { key: cell("k") });
+    let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(
         reply.trace.iter().filter(|a| a.verdict == Verdict::Deleted).count(),
         owners.len(),
@@ -318,13 +318,13 @@ fn a_search_lists_the_holders() {
 }
 
 #[test]
-fn a_search_waits_at_most_a_second_for_late_members() {
+fn a_find_waits_at_most_a_second_for_late_members() {
     let mut world = World::of(16);
-    let (stranger, owners) = outsider(&world, &cell("k"));
-    world.put(stranger, "k", "hello");
+    let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
+    world.put(non_owner, "k", "hello");
     world.run(ms(100));
     world.hang(owners[2]);
-    let (reply, took) = world.asked(stranger, RecordOp::Find { key: cell("k") });
+    let (reply, took) = world.execute_op(non_owner, RecordOp::Find { key: cell("k") });
     assert_eq!((reply.result, took), (Ok(Outcome::Traced), ms(1_000)));
     let late: Vec<_> = reply.trace.iter().filter(|a| a.verdict == Verdict::Late).map(|a| a.rank).collect();
     assert_eq!(late, [2]);

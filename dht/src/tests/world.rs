@@ -1,6 +1,6 @@
 //! Several nodes, the messages between them, and their disks, in virtual time.
 
-use crate::testing::{HERE, NOW, node, signer};
+use crate::testing::{NOW, OVERLAY, node, signer};
 use crate::{Ages, Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
 use crate::{
     BatchId, Change, Config, Dht, RecordOp, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output,
@@ -33,7 +33,7 @@ pub(super) struct Disk {
 }
 
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(super) enum WorldEvent {
     Arrives(NodeId, Message),
     Persisted(BatchId, Vec<(Id, Change)>),
     Loaded(LoadId, Id),
@@ -41,7 +41,7 @@ pub(super) enum Happening {
 
 /// Nodes 1 to n. A node's `disk` outlives its process.
 pub(super) struct World {
-    hosts: Hosts<Dht, Happening>,
+    hosts: Hosts<Dht, WorldEvent>,
     disks: Vec<Disk>,
     replies: BTreeMap<RequestId, (Moment, Reply)>,
     requests: u64,
@@ -104,7 +104,7 @@ impl World {
         for other in self.up().into_iter().filter(|other| *other != n) {
             self.link(other, n, true);
         }
-        self.tell_members();
+        self.broadcast_members();
     }
 
     /// kill -9: unwritten state is lost. All nodes notice at once, and remove it from their members unless it is stopped.
@@ -113,7 +113,7 @@ impl World {
         for other in self.up() {
             self.handle(host(other), Input::PeerDown { peer: node(n) });
         }
-        self.tell_members();
+        self.broadcast_members();
     }
 
     /// Stops the process. The node stays a member.
@@ -137,7 +137,7 @@ impl World {
     }
 
     /// Moves the clock of a node, in milliseconds.
-    pub(super) fn set_ahead(&mut self, n: u8, by_ms: i64) {
+    pub(super) fn set_clock_offset(&mut self, n: u8, by_ms: i64) {
         let wall = WallTime::from_unix_ms(self.wall().unix_ms().saturating_add_signed(by_ms));
         self.handle(host(n), Input::Wall(wall));
     }
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    fn tell_members(&mut self) {
+    fn broadcast_members(&mut self) {
         let rtt = Some(HOP * 2);
         let member = |n: &u8| Member {
             node: node(*n),
@@ -197,24 +197,24 @@ impl World {
         request
     }
 
-    pub(super) fn answered(&mut self, request: RequestId) -> Option<Reply> {
+    pub(super) fn take_reply(&mut self, request: RequestId) -> Option<Reply> {
         self.replies.remove(&request).map(|(_, reply)| reply)
     }
 
     /// Sends a request and waits. Returns the reply and its duration.
-    pub(super) fn asked(&mut self, n: u8, op: RecordOp) -> (Reply, Duration) {
+    pub(super) fn execute_op(&mut self, n: u8, op: RecordOp) -> (Reply, Duration) {
         let request = self.submit(n, op);
         let took = self.run_until(ms(6_000), "a reply", |world| world.replies.contains_key(&request));
         (self.replies.remove(&request).unwrap().1, took)
     }
 
     pub(super) fn put(&mut self, n: u8, key: &str, value: &str) -> (Reply, Duration) {
-        self.asked(n, put(key, value))
+        self.execute_op(n, put(key, value))
     }
 
     /// The result of a read through node `n`: the values of a register, the winner first, or a set's elements.
     pub(super) fn get(&mut self, n: u8, key: &str) -> Vec<String> {
-        let (reply, _) = self.asked(n, get(key));
+        let (reply, _) = self.execute_op(n, get(key));
         values(&reply)
     }
 
@@ -242,9 +242,9 @@ fn host(n: u8) -> usize {
 
 impl chinwag_world::World for World {
     type Core = Dht;
-    type Event = Happening;
+    type Event = WorldEvent;
 
-    fn hosts(&mut self) -> &mut Hosts<Dht, Happening> {
+    fn hosts(&mut self) -> &mut Hosts<Dht, WorldEvent> {
         &mut self.hosts
     }
 
@@ -256,18 +256,18 @@ impl chinwag_world::World for World {
                 assert!(bytes.len() <= chinwag_base::limits::BULK_FRAME_BYTES_MAX, "{}", bytes.len());
                 let decoded: Message = chinwag_base::codec::decode::<1_048_576, _>(&bytes).unwrap();
                 assert_eq!(decoded, message);
-                let verify = |record: &Record| record.verify(&self.verifier, HERE);
-                assert!(message.record().is_none_or(verify), "unsigned: {message:?}");
+                let is_signed = |record: &Record| record.verify(&self.verifier, OVERLAY);
+                assert!(message.record().is_none_or(is_signed), "unsigned: {message:?}");
                 *self.sent.entry(kind(&message)).or_default() += 1;
                 let to = self.hosts.host_of(&to).unwrap();
                 if !self.hosts.rng().random_bool(self.loss) {
-                    self.hosts.put(now + HOP, to, Happening::Arrives(self.hosts.id(host), message));
+                    self.hosts.put(now + HOP, to, WorldEvent::Arrives(self.hosts.id(host), message));
                 }
             }
             Output::Persist { batch, changes } => {
-                self.hosts.put(written, host, Happening::Persisted(batch, changes));
+                self.hosts.put(written, host, WorldEvent::Persisted(batch, changes));
             }
-            Output::Load { load, id } => self.hosts.put(written, host, Happening::Loaded(load, id)),
+            Output::Load { load, id } => self.hosts.put(written, host, WorldEvent::Loaded(load, id)),
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert(request, (now, reply)).is_none(), "answered twice");
             }
@@ -276,14 +276,14 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, host: usize, happening: Happening) {
+    fn happen(&mut self, host: usize, event: WorldEvent) {
         let disk = &mut self.disks[host];
-        match happening {
-            Happening::Arrives(from, message) => self.handle(host, Input::Message { from, message }),
-            Happening::Persisted(batch, _) if disk.full => {
+        match event {
+            WorldEvent::Arrives(from, message) => self.handle(host, Input::Message { from, message }),
+            WorldEvent::Persisted(batch, _) if disk.full => {
                 self.handle(host, Input::PersistFailed { batch, why: "no space left on device".into() });
             }
-            Happening::Persisted(batch, changes) => {
+            WorldEvent::Persisted(batch, changes) => {
                 for (id, change) in changes {
                     match change {
                         Change::Write { entry, blob } => {
@@ -300,7 +300,7 @@ impl chinwag_world::World for World {
                 }
                 self.handle(host, Input::Persisted { batch });
             }
-            Happening::Loaded(load, id) => {
+            WorldEvent::Loaded(load, id) => {
                 let blob = Ok(disk.blobs.get(&id).cloned());
                 self.handle(host, Input::Loaded { load, blob });
             }
@@ -347,12 +347,12 @@ pub(super) fn values(reply: &Reply) -> Vec<String> {
 fn kind(message: &Message) -> &'static str {
     match message {
         Message::Put { forwarded: false, .. } => "put",
-        Message::Put { .. } => "passed on",
-        Message::PutReply { .. } => "stored",
+        Message::Put { .. } => "forwarded",
+        Message::PutReply { .. } => "put reply",
         Message::Get { .. } => "get",
-        Message::GetReply { .. } => "got",
+        Message::GetReply { .. } => "get reply",
         Message::Compare { .. } => "compare",
         Message::Offer { .. } => "offer",
-        Message::Missing { .. } => "lack",
+        Message::Missing { .. } => "missing",
     }
 }

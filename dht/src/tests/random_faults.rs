@@ -51,7 +51,7 @@ fn check(seed: u64) -> (usize, usize) {
             }
             _ => {}
         }
-        open.retain(|request, (key, turn)| match world.answered(*request) {
+        open.retain(|request, (key, turn)| match world.take_reply(*request) {
             Some(reply) => {
                 if let Ok(Outcome::Stored { .. }) = reply.result {
                     acknowledged.entry(key.clone()).or_default().insert(*turn);

@@ -1,4 +1,4 @@
-//! Records of readers, whichever peer passes them on.
+//! Records of readers, whichever peer forwards them.
 
 use crate::testing::{NOW, change, node, put, replica, signer};
 use crate::*;
@@ -46,8 +46,8 @@ fn record(cell: Cell) -> Record {
     Record::cell("k".parse().unwrap(), cell, NOW)
 }
 
-/// The values of the key after member `from` has handed this cell over.
-fn held_after(dht: &mut Dht, from: u8, cell: Cell) -> BTreeSet<String> {
+/// The values of the key after member `from` has handed this cell off.
+fn values_after_put(dht: &mut Dht, from: u8, cell: Cell) -> BTreeSet<String> {
     let message = Message::Put { rpc: RpcId(1), record: record(cell), forwarded: true };
     outputs(dht, Input::Message { from: node(from), message });
     let entry = dht.store().get(&RecordKey::Cell("k".parse().unwrap()).id(), NOW);
@@ -65,44 +65,48 @@ fn values(cell: &Cell) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_readers_change_is_dropped_whichever_peer_passes_it_on() {
+fn a_readers_change_is_dropped_whichever_peer_forwards_it() {
     let mut dht = owner();
     let (good, bad) = (put(2, 1, "by a member"), put(3, 1, "by a reader"));
-    assert_eq!(held_after(&mut dht, 2, bad.clone()), BTreeSet::new());
+    assert_eq!(values_after_put(&mut dht, 2, bad.clone()), BTreeSet::new());
     let mut both = good.clone();
     both.join(&bad).unwrap();
     let member = BTreeSet::from(["by a member".to_owned()]);
-    assert_eq!(held_after(&mut dht, 2, both), member, "the rest of the record is accepted");
-    assert_eq!(held_after(&mut dht, 2, change(&good, &Edit::Delete, 3, 2)), member, "a reader's removal");
-    // What a member has signed is valid from any peer.
+    assert_eq!(values_after_put(&mut dht, 2, both), member, "the rest of the record is accepted");
+    assert_eq!(
+        values_after_put(&mut dht, 2, change(&good, &Edit::Delete, 3, 2)),
+        member,
+        "a reader's removal"
+    );
+    // A change that a member has signed is valid from any peer.
     let next = change(&good, &Edit::Set(Value::new(b"next".as_slice()).unwrap()), 2, 2);
-    assert_eq!(held_after(&mut dht, 3, next), BTreeSet::from(["next".to_owned()]));
+    assert_eq!(values_after_put(&mut dht, 3, next), BTreeSet::from(["next".to_owned()]));
 }
 
 #[test]
 fn a_former_members_value_is_accepted_from_a_member_only() {
     let (mut dht, former) = (owner(), put(9, 1, "from before"));
-    assert_eq!(held_after(&mut dht, 3, former.clone()), BTreeSet::new());
-    assert_eq!(held_after(&mut dht, 2, former), BTreeSet::from(["from before".to_owned()]));
+    assert_eq!(values_after_put(&mut dht, 3, former.clone()), BTreeSet::new());
+    assert_eq!(values_after_put(&mut dht, 2, former), BTreeSet::from(["from before".to_owned()]));
 }
 
 #[test]
 fn a_value_of_a_reader_that_once_could_write_is_accepted_from_a_member_only() {
     let (mut dht, earlier) = (owner(), put(3, 1, "from before"));
     outputs(&mut dht, Input::Writers(BTreeSet::from([node(3)])));
-    assert_eq!(held_after(&mut dht, 3, earlier.clone()), BTreeSet::new());
-    assert_eq!(held_after(&mut dht, 2, earlier), BTreeSet::from(["from before".to_owned()]));
+    assert_eq!(values_after_put(&mut dht, 3, earlier.clone()), BTreeSet::new());
+    assert_eq!(values_after_put(&mut dht, 2, earlier), BTreeSet::from(["from before".to_owned()]));
 }
 
 #[test]
-fn an_answer_with_a_readers_removal_hides_nothing() {
+fn a_get_ignores_a_removal_signed_by_a_reader() {
     let mut dht = owner();
     let value = put(2, 1, "by a member");
-    held_after(&mut dht, 2, value.clone());
+    values_after_put(&mut dht, 2, value.clone());
     let op = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: Some(2) };
     let until = Moment::ZERO + Duration::from_secs(5);
-    let asked = outputs(&mut dht, Input::Request { request: RequestId(1), op, until });
-    let rpc = asked.iter().find_map(|output| match output {
+    let sent = outputs(&mut dht, Input::Request { request: RequestId(1), op, until });
+    let rpc = sent.iter().find_map(|output| match output {
         Output::Send { message: Message::Get { rpc, .. }, .. } => Some(*rpc),
         _ => None,
     });

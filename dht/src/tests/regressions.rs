@@ -1,4 +1,4 @@
-//! Regressions: long histories of one key, slow disks, clocks apart, strays.
+//! Regressions: long histories of one key, slow disks, clock skew, strays.
 
 use super::world::*;
 use crate::placement::Placement;
@@ -8,8 +8,8 @@ use chinwag_base::{Core, Digest, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Sets a value that expires after that time.
-fn put_for(world: &World, key: &str, text: &str, life: u64) -> RecordOp {
-    let expires = Some(NOW.plus_ms(world.now().as_millis() + life));
+fn put_for(world: &World, key: &str, text: &str, ttl_ms: u64) -> RecordOp {
+    let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     RecordOp::Put { key: key.parse().unwrap(), edit: Edit::Set(value(text)), expires, quorum: None }
 }
 
@@ -20,7 +20,7 @@ fn cycles_of_putting_and_removing_do_not_grow_the_context() {
     for cycle in [&register as &dyn Fn(u32) -> [Edit; 2], &queue] {
         let mut world = World::of(3);
         for step in (0..300).flat_map(cycle) {
-            assert!(world.asked(1, edit("k", step)).0.result.is_ok());
+            assert!(world.execute_op(1, edit("k", step)).0.result.is_ok());
         }
         let entry = world.disk(1).index.values().next().unwrap();
         assert!(entry.cell().unwrap().context().runs() < 5, "{:?}", entry.cell().unwrap().context());
@@ -28,13 +28,13 @@ fn cycles_of_putting_and_removing_do_not_grow_the_context() {
 }
 
 #[test]
-fn a_short_lived_value_does_not_bring_back_what_it_replaced() {
+fn an_expired_value_does_not_resurrect_the_value_it_replaced() {
     let mut world = World::of(5);
     assert!(world.put(1, "k", "old").0.result.is_ok());
     world.run(ms(200));
     world.kill(5);
     let op = put_for(&world, "k", "new", 10_000);
-    assert!(world.asked(1, op).0.result.is_ok());
+    assert!(world.execute_op(1, op).0.result.is_ok());
     assert_eq!(world.get(2, "k"), ["new"]);
     world.run(ms(20_000));
     assert_eq!(world.get(2, "k"), [""; 0], "it has ended");
@@ -122,15 +122,15 @@ fn a_read_error_keeps_a_good_blob() {
 fn a_member_whose_clock_is_slow_reads_a_deleted_key() {
     let mut world = World::of(3);
     world.put(1, "k", "x");
-    assert!(world.asked(1, edit("k", Edit::Delete)).0.result.is_ok());
+    assert!(world.execute_op(1, edit("k", Edit::Delete)).0.result.is_ok());
     world.run(ms(500));
-    world.set_ahead(3, -10 * 60_000);
-    let (reply, _) = world.asked(3, get("k"));
+    world.set_clock_offset(3, -10 * 60_000);
+    let (reply, _) = world.execute_op(3, get("k"));
     assert!(matches!(reply.result, Ok(Outcome::Found(None))), "{:?} {:?}", reply.result, reply.trace);
 }
 
 #[test]
-fn one_hung_owner_makes_no_put_busy() {
+fn one_hung_owner_does_not_exhaust_the_operation_limit() {
     for hung in [false, true] {
         let mut world = World::of(5);
         if hung {
@@ -148,7 +148,7 @@ fn one_hung_owner_makes_no_put_busy() {
         }
         world.run(ms(6_000));
         let is_busy = |reply: Reply| matches!(reply.result, Err(DhtError::Busy { .. }));
-        assert!(!requests.into_iter().any(|request| is_busy(world.answered(request).unwrap())), "{hung}");
+        assert!(!requests.into_iter().any(|request| is_busy(world.take_reply(request).unwrap())), "{hung}");
         assert_eq!(world.dht(1).open_requests(), 0);
     }
 }
@@ -158,13 +158,13 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_read() {
     let mut world = World::of(5);
     let element = |n: u64| value(&format!("{n:04096}"));
     for n in 0..62 {
-        assert!(world.asked(1, edit("k", Edit::Add(element(n)))).0.result.is_ok(), "{n}");
+        assert!(world.execute_op(1, edit("k", Edit::Add(element(n)))).0.result.is_ok(), "{n}");
     }
     world.run(ms(1_000));
     let one = world.submit(1, edit("k", Edit::Add(element(1001))));
     let two = world.submit(2, edit("k", Edit::Add(element(1002))));
     world.run(ms(6_000));
-    let (one, two) = (world.answered(one).unwrap(), world.answered(two).unwrap());
+    let (one, two) = (world.take_reply(one).unwrap(), world.take_reply(two).unwrap());
     world.run(ms(300_000));
     for n in 1..=5 {
         let all = world.get(n, "k");
@@ -177,7 +177,7 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_read() {
 }
 
 /// Node 1 and the owners of a record that it holds as a stray.
-struct Owners {
+struct StrayHarness {
     dht: Dht,
     /// The record's digest before and after a change.
     digests: [Digest; 2],
@@ -188,8 +188,8 @@ struct Owners {
     has_dropped: bool,
 }
 
-impl Owners {
-    fn give(&mut self, at: Moment, input: Input) {
+impl StrayHarness {
+    fn feed(&mut self, at: Moment, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.dht.handle(at, input);
@@ -231,7 +231,7 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
     after.join(&change).unwrap();
     let record = |cell: &Cell| Record::cell(name.parse().unwrap(), cell.clone(), NOW);
     let digest = |cell| IndexEntry::of(record(cell).validate(NOW).unwrap()).0.digest();
-    let mut owners = Owners {
+    let mut owners = StrayHarness {
         dht: dht(true),
         digests: [digest(&before), digest(&after)],
         changed: owners(&name).into_iter().map(|owner| (owner, false)).collect(),
@@ -239,25 +239,25 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
         has_dropped: false,
     };
     let member = |n| Member { node: node(n), alive: true, suspect: false, role: Role::Member, rtt: None };
-    owners.give(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
-    (3..=9).for_each(|n| owners.give(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
+    owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
+    (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
     let mut at = Moment::ZERO + ms(1_000);
-    let mut tick = |owners: &mut Owners, times, every| {
+    let mut tick = |owners: &mut StrayHarness, times, every| {
         for _ in 0..times {
-            owners.give(at, Input::Tick);
+            owners.feed(at, Input::Tick);
             at += ms(every);
         }
         at
     };
     tick(&mut owners, 10, 1);
     let now = tick(&mut owners, 0, 0);
-    owners.give(now, put_by(node(9), 1, record(&before), false));
+    owners.feed(now, put_by(node(9), 1, record(&before), false));
     let now = tick(&mut owners, 10, 1);
     // Offers of the old record are in flight when the change arrives.
-    owners.give(now, put_by(node(9), 2, record(&change), false));
+    owners.feed(now, put_by(node(9), 2, record(&change), false));
     let delayed = owners.delayed.take().unwrap();
     assert!(!delayed.is_empty());
-    delayed.into_iter().for_each(|answer| owners.give(now, answer));
+    delayed.into_iter().for_each(|answer| owners.feed(now, answer));
     while !owners.has_dropped {
         assert!(tick(&mut owners, 1, 250) < Moment::from_millis(120_000), "it is dropped in the end");
     }
@@ -265,20 +265,20 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
 }
 
 #[test]
-fn a_value_that_ends_while_it_is_read_is_absent() {
+fn a_value_that_expires_during_a_read_causes_no_error() {
     let mut world = World::of(3);
     let op = put_for(&world, "k", "x", 10_000);
-    assert!(world.asked(1, op).0.result.is_ok());
+    assert!(world.execute_op(1, op).0.result.is_ok());
     world.run(ms(9_000));
-    world.set_ahead(3, 2_000);
-    let (reply, _) = world.asked(3, get("k"));
+    world.set_clock_offset(3, 2_000);
+    let (reply, _) = world.execute_op(3, get("k"));
     assert!(reply.result.is_ok(), "{:?}", reply.result);
 }
 
 #[test]
-fn of_sequential_puts_with_clocks_apart_the_later_is_shown() {
+fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
     let mut world = World::of(9);
-    world.set_ahead(9, -3_000);
+    world.set_clock_offset(9, -3_000);
     assert!(world.put(1, "k", "one").0.result.is_ok());
     world.run(ms(1_000));
     let (r, _) = world.put(9, "k", "two");
@@ -287,19 +287,22 @@ fn of_sequential_puts_with_clocks_apart_the_later_is_shown() {
 }
 
 #[test]
-fn adding_again_what_is_there_does_not_grow_it() {
+fn adding_existing_elements_does_not_grow_a_set() {
     let mut world = World::of(16);
     let owners = world.owners(&cell("k"));
-    let stranger = (1..=16).find(|n| !owners.contains(n)).unwrap();
+    let non_owner = (1..=16).find(|n| !owners.contains(n)).unwrap();
     for n in 0..100 {
-        assert!(world.asked(stranger, edit("k", Edit::Add(value(&format!("{n:040}"))))).0.result.is_ok());
+        assert!(
+            world.execute_op(non_owner, edit("k", Edit::Add(value(&format!("{n:040}"))))).0.result.is_ok()
+        );
     }
     world.run(ms(500));
     let weight =
         |world: &mut World| world.disk(owners[0]).index.values().next().unwrap().cell().unwrap().weight();
     let before = weight(&mut world);
     for n in 0..200 {
-        let (reply, _) = world.asked(stranger, edit("k", Edit::Add(value(&format!("{:040}", n % 100)))));
+        let (reply, _) =
+            world.execute_op(non_owner, edit("k", Edit::Add(value(&format!("{:040}", n % 100)))));
         assert!(reply.result.is_ok(), "{n}: {:?}", reply.result);
     }
     assert!(weight(&mut world) < before + before / 2, "{before} -> {} bytes", weight(&mut world));
