@@ -157,6 +157,10 @@ impl Operation {
     }
 
     pub(super) fn next_member(&self) -> Option<NodeId> {
+        // An answered put has released its record.
+        if self.is_answered() && self.work.is_put() {
+            return None;
+        }
         self.ranking[..self.members_max()].get(self.attempts.asked()).copied()
     }
 

@@ -307,3 +307,15 @@ fn adding_existing_elements_does_not_grow_a_set() {
     }
     assert!(weight(&mut world) < before + before / 2, "{before} -> {} bytes", weight(&mut world));
 }
+
+/// The coordinator's own copy meets the quorum before it has asked all owners. The world checks each record that is sent.
+#[test]
+fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
+    let mut world = World::of(3);
+    let put = |quorum| RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: Some(quorum) };
+    assert!(world.execute_op(1, put(3)).0.result.is_ok());
+    for n in 1..=3 {
+        assert!(world.execute_op(n, put(3)).0.result.is_ok());
+        assert!(world.execute_op(n, put(1)).0.result.is_ok());
+    }
+}
