@@ -19,7 +19,7 @@ pub(crate) use steps::LocalRequest;
 
 use crate::context::{AttemptId, Context};
 use crate::event::Event;
-use crate::io::{DhtError, RecordOp, Outcome, Output, Reply, RequestId};
+use crate::io::{DhtError, Outcome, Output, RecordOp, Reply, RequestId};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};

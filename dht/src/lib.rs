@@ -74,7 +74,7 @@ pub use distance::Id;
 pub use event::Event;
 pub use index_entry::{Body, IndexEntry, Retention};
 pub use io::{
-    Attempt, BatchId, Config, DhtError, RecordOp, Input, LoadId, Member, Outcome, Output, Reply, RequestId,
+    Attempt, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp, Reply, RequestId,
     Verdict,
 };
 pub use message::{GetResult, Message, Offered, PutResult, Refusal, RpcId, Text, Want};

@@ -527,7 +527,7 @@ fn after_a_start_stored_members_count_as_online_until_they_could_have_answered()
 
 #[test]
 fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
-    use chinwag_dht::{DhtError, RecordOp, Edit, Outcome, RecordKey};
+    use chinwag_dht::{DhtError, Edit, Outcome, RecordKey, RecordOp};
     let mut world = World::new();
     let ids = [world.join(1), world.join(2), world.join_as(3, Role::Reader, Recovered::default())];
     for (n, a) in ids.iter().enumerate() {

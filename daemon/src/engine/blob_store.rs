@@ -9,7 +9,7 @@ use crate::net::kad::BlobStore;
 use crate::store::dht::RecordReader;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
-use chinwag_dht::{BlobHash, Content, RecordOp, Outcome, Record, RecordKey, ValidRecord};
+use chinwag_dht::{BlobHash, Content, Outcome, Record, RecordKey, RecordOp, ValidRecord};
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;

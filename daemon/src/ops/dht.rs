@@ -16,7 +16,7 @@ use chinwag_base::hex::HexError;
 use chinwag_base::limits::{RECORD_BYTES_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
-use chinwag_dht::{Content, DhtError, RecordOp, Edit, Outcome, Record, RecordKey};
+use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
 use request::{ask_owners, no_such_record};
 

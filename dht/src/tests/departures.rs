@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::node;
-use crate::{BlobHash, CellError, Config, DhtError, RecordOp, Edit, Outcome, RecordKey};
+use crate::{BlobHash, CellError, Config, DhtError, Edit, Outcome, RecordKey, RecordOp};
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();

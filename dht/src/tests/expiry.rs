@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::NOW;
-use crate::{Config, RecordOp, Edit};
+use crate::{Config, Edit, RecordOp};
 use chinwag_base::limits::{TOMBSTONE_LIFE_MS, TOMBSTONE_LIFE_MS_MAX};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -17,7 +17,8 @@ fn world_of(nodes: u8) -> World {
 /// Puts the cell `k` and a blob through node 1.
 fn put_both_for(world: &mut World, ttl_ms: u64) {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
-    let cell = RecordOp::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
+    let cell =
+        RecordOp::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
     for op in [cell, RecordOp::PutBlob { bytes: (*b"photo").into(), expires, quorum: None }] {
         assert!(world.execute_op(1, op).0.result.is_ok());
     }

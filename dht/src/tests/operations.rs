@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::node;
-use crate::{BlobHash, CellError, DhtError, RecordOp, Edit, Event, Outcome, RecordKey, Refusal, Verdict};
+use crate::{BlobHash, CellError, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal, Verdict};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

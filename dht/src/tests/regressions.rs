@@ -140,8 +140,9 @@ fn one_hung_owner_does_not_exhaust_the_operation_limit() {
         for n in 0..640_u32 {
             let mut bytes = vec![1_u8; 256 * 1024];
             bytes[..4].copy_from_slice(&n.to_be_bytes());
-            requests
-                .push(world.submit(1, RecordOp::PutBlob { bytes: bytes.into(), expires: None, quorum: None }));
+            requests.push(
+                world.submit(1, RecordOp::PutBlob { bytes: bytes.into(), expires: None, quorum: None }),
+            );
             if n % 32 == 31 {
                 world.run(ms(100));
             }

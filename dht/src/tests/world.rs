@@ -3,7 +3,7 @@
 use crate::testing::{NOW, OVERLAY, node, signer};
 use crate::{Ages, Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
 use crate::{
-    BatchId, Change, Config, Dht, RecordOp, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output,
+    BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
 use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{Read, Verifier};

@@ -256,15 +256,19 @@ fn a_fork_ends_when_its_author_is_evicted_and_the_key_is_written_again() {
 
 #[test]
 fn a_member_cannot_use_up_another_members_dht_quota() {
-    use chinwag_dht::{RecordOp, Edit, RpcId};
+    use chinwag_dht::{Edit, RecordOp, RpcId};
     let mut world = World::new();
     let a = world.join_with(1, Role::Admin, |mut config, me, now| {
         config.dht.limits.publisher_records_max = 20;
         Node::new(config, me, Recovered::default(), 1, now)
     });
     let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
-    let put =
-        |key: &str| RecordOp::Put { key: key.parse().unwrap(), edit: edit.clone(), expires: None, quorum: None };
+    let put = |key: &str| RecordOp::Put {
+        key: key.parse().unwrap(),
+        edit: edit.clone(),
+        expires: None,
+        quorum: None,
+    };
     assert!(world.ask(a, put("before")).result.is_ok(), "control");
     let liar = hostile();
     world.admit(a, liar, Role::Member);

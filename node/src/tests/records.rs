@@ -3,7 +3,7 @@
 use super::*;
 use chinwag_base::{Key, ReplicaId, Value};
 use chinwag_crdt::Hlc;
-use chinwag_dht::{Cell, RecordOp, Edit, GetResult, Message, Outcome, PutResult, Record, RecordKey, RpcId};
+use chinwag_dht::{Cell, Edit, GetResult, Message, Outcome, PutResult, Record, RecordKey, RecordOp, RpcId};
 
 fn key() -> Key {
     "k".parse().unwrap()

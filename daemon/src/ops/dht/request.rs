@@ -4,7 +4,9 @@ use crate::engine::Engine;
 use crate::events::Reporter;
 use chinwag_api::{DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::NodeId;
-use chinwag_dht::{Attempt, CellError, DhtError, RecordOp, Outcome, RecordError, RecordKey, Refusal, Verdict};
+use chinwag_dht::{
+    Attempt, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal, Verdict,
+};
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -15,7 +17,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of a request, with the reply of each member that was asked.
 pub(super) struct OwnerReplies {
     pub(super) key: RecordKey,
-    pub(super) result: Result<Outcome, AskError>,
+    pub(super) result: Result<Outcome, DhtError>,
     pub(super) trace: Vec<DhtTraceEntry>,
     /// After a miss: the names of possible holders that could not be asked.
     pub(super) unasked: Vec<String>,

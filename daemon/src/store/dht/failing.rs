@@ -103,7 +103,7 @@ async fn found_soon(shelf: &OverlayBlobStore, key: &RecordKey) -> bool {
 
 fn living(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
     let record = Record::blob(bytes.to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
-    let (held, blob) = Held::of(record.validate(clock::wall()).unwrap());
+    let (held, blob) = IndexEntry::of(record.validate(clock::wall()).unwrap());
     let key = held.key.clone();
     (key.clone(), (key.id(), Change::Write { entry: Arc::new(held), blob }))
 }

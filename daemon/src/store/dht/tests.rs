@@ -12,7 +12,7 @@ const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 const ADA: NodeId = NodeId::from_bytes([1; 32]);
 
 fn keep(record: Record) -> (Id, Change) {
-    let (held, blob) = Held::of(record.validate(NOW).unwrap());
+    let (held, blob) = IndexEntry::of(record.validate(NOW).unwrap());
     (held.key.id(), Change::Write { entry: Arc::new(held), blob })
 }
 

@@ -7,7 +7,7 @@ use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{WaitFor, Wish};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
 use chinwag_crdt::{Dot, Kind, Op, Read, Term};
-use chinwag_dht::{RecordOp, Edit, Outcome, RecordKey};
+use chinwag_dht::{Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
 use chinwag_membership::Reply::Reached;
@@ -176,7 +176,12 @@ impl World {
         self.observe(Fact::RecordDeleteAsked { request, key: key.clone() });
         self.machines[host.index()].open.insert(number, Open::Put(request));
         self.count("record_deletes");
-        self.ask(host, number, RecordOp::Put { key, edit: Edit::Delete, expires: None, quorum: None }, ASK_MAX);
+        self.ask(
+            host,
+            number,
+            RecordOp::Put { key, edit: Edit::Delete, expires: None, quorum: None },
+            ASK_MAX,
+        );
     }
 
     /// Makes a reach call from a running host.
