@@ -93,7 +93,7 @@ pub(super) fn record_name(key: &RecordKey) -> String {
     }
 }
 
-fn trace_entry(asked: &Asked, owners: usize, reporter: &Reporter) -> DhtTraceEntry {
+fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceEntry {
     let response = match &asked.verdict {
         Verdict::Waiting => DhtResponse::Waiting,
         Verdict::Late => DhtResponse::Late,
