@@ -519,17 +519,19 @@ impl Membership {
 
     /// All members in id order, including this node.
     pub fn members(&self, now: Moment) -> impl Iterator<Item = Member> + '_ {
-        self.view.iter().map(move |(_, entry)| self.detector.describe(&self.cx, &self.view, now, entry))
+        self.view.iter().map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).member(entry))
     }
 
     /// The liveness of all members in id order, including this node. Cheaper than [`Membership::members`].
     pub fn liveness(&self, now: Moment) -> impl Iterator<Item = Liveness> + '_ {
-        self.view.iter().map(move |(_, entry)| self.detector.liveness(&self.cx, &self.view, now, entry))
+        self.view
+            .iter()
+            .map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).liveness(entry))
     }
 
     /// The member with this id.
     pub fn member(&self, now: Moment, id: &NodeId) -> Option<Member> {
-        self.view.get(id).map(|entry| self.detector.describe(&self.cx, &self.view, now, entry))
+        self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).member(entry))
     }
 
     /// The newest records of all members.

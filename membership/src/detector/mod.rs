@@ -7,7 +7,8 @@
 //! - `schedule`: the ping slots of the members that observe this node;
 //! - `investigation`: the rounds from a timeout to a verdict, and `claims`, the check of a peer's verdict;
 //! - `indirect_probe`: probes on behalf of other members;
-//! - `isolation`: whether this machine is offline.
+//! - `stall` and `isolation`: whether the silence is this process's or this machine's fault;
+//! - `status`: the measurements as clients see them.
 //!
 //! The detector only reads the view. It reports pings, dials and verdicts as [`Effect`]s.
 
@@ -18,6 +19,8 @@ mod investigation;
 pub(crate) mod isolation;
 pub(crate) mod links;
 mod schedule;
+mod stall;
+mod status;
 
 pub(crate) use claims::{PendingClaim, can_check_claim};
 
@@ -27,8 +30,6 @@ use crate::io::{DialFailure, Lost, Output};
 use crate::message::{Claim, Finding, Found, Purpose, Verdict, Verify};
 use crate::timers::Timer;
 use crate::view::View;
-use crate::view::entry::Entry;
-use crate::view::member::{Liveness, Member};
 use crate::view::rings::RINGS;
 use crate::view::version::State;
 use chinwag_base::{Moment, NodeId};
@@ -37,21 +38,13 @@ use investigation::{Investigation, Investigations};
 use isolation::{Isolation, IsolationMonitor};
 use links::Links;
 use schedule::ObserverSchedule;
+use stall::Stall;
+use status::Status;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Maximum number of periods by which a subject can postpone an observer's next ping.
 const PING_DELAY_PERIODS_MAX: u32 = 32;
-/// Minimum delay of our own timers that counts as a stall.
-const LAG_MIN: Duration = Duration::from_millis(100);
-/// Periods without any answer to our pings after which we assume that our own network has failed.
-const OUTAGE_PERIODS: u32 = 3;
-/// Minimum number of other members for that assumption. A single member may really be silent. With two, the evidence is
-/// discarded in any case: if both are silent that only costs time, and otherwise one lost probe of the only indirect
-/// prober would confirm the false evidence.
-const OUTAGE_PEERS_MIN: usize = 2;
-/// Minimum number of other members before such a silence is advertised as our own stall.
-const OUTAGE_AS_STALL_PEERS_MIN: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Detector {
@@ -157,7 +150,7 @@ impl Detector {
 
     /// Notes a frame from this peer.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        self.check_outage(cx, view);
+        self.end_stall(cx, view, Stall::from_total_silence(cx, view, &self.links));
         if self.investigations.contains(&peer) {
             cx.log_evidence(peer, Evidence::Answered);
         }
@@ -337,44 +330,23 @@ impl Detector {
 
 /// Stalls of this process and outages of its network.
 impl Detector {
-    /// Detects a stall by a late timer.
     pub(crate) fn check_timer_lag(&mut self, cx: &mut Context, view: &View) {
-        let lag = cx.next_deadline().map_or(Duration::ZERO, |due| cx.now().since(due));
-        if lag >= LAG_MIN && !self.links.were_reset_within(cx, lag) {
-            self.end_stall(cx, view, lag);
-        }
+        self.end_stall(cx, view, Stall::from_timer_lag(cx, &self.links));
     }
 
     /// Handles a stall that the driver has measured.
     pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &View, lasted: Duration) {
-        if lasted < LAG_MIN {
-            return;
-        }
-        if self.links.were_reset_within(cx, Duration::from_secs(1)) {
-            // Late timers have reported the same stall a moment ago.
-            self.discard_evidence(cx, &Evidence::Voided);
-        } else {
-            self.end_stall(cx, view, lasted);
-        }
+        self.end_stall(cx, view, Stall::from_measurement(cx, &self.links, lasted));
     }
 
-    fn end_stall(&mut self, cx: &mut Context, view: &View, lasted: Duration) {
-        self.isolation.on_stalled(cx, view, &self.links, lasted);
-        self.discard_evidence(cx, &Evidence::Voided);
-        if lasted >= cx.config().profile.stall_floor() {
+    fn end_stall(&mut self, cx: &mut Context, view: &View, stall: Option<Stall>) {
+        let Some(Stall { reason, suspended, advertised }) = stall else { return };
+        if let Some(lasted) = suspended {
+            self.isolation.on_stalled(cx, view, &self.links, lasted);
+        }
+        self.discard_evidence(cx, &reason);
+        if let Some(lasted) = advertised {
             cx.effect(Effect::Stalled(lasted));
-        }
-    }
-
-    /// Treats simultaneous silence of all members as an outage of our own network.
-    fn check_outage(&mut self, cx: &mut Context, view: &View) {
-        let silence = self.links.total_silence(cx.now());
-        let others = view.online_count().saturating_sub(1);
-        if silence >= cx.period() * OUTAGE_PERIODS && others >= OUTAGE_PEERS_MIN {
-            self.discard_evidence(cx, &Evidence::Offline);
-            if others >= OUTAGE_AS_STALL_PEERS_MIN {
-                cx.effect(Effect::Stalled(silence));
-            }
         }
     }
 
@@ -416,60 +388,9 @@ impl Detector {
         self.isolation.check(cx, view, &self.links, now)
     }
 
-    pub(crate) fn liveness(&self, cx: &Context, view: &View, now: Moment, entry: &Entry) -> Liveness {
-        let id = entry.record().id();
-        let phi = self.investigations.phi(cx, view, &self.links, now, &id);
-        Liveness {
-            id,
-            state: if entry.is_down() { State::Down } else { entry.state() },
-            remembered: entry.is_not_yet_heard(),
-            phi: phi.unwrap_or_else(|| self.phi_without_investigation(cx, now, entry)),
-            heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
-            connected: cx.is_connected(&id),
-            observed: self.subjects.contains(&id),
-        }
-    }
-
-    /// Phi of the accusation, or of a subject's current silence.
-    fn phi_without_investigation(&self, cx: &Context, now: Moment, entry: &Entry) -> f64 {
-        let id = entry.record().id();
-        let history = if self.subjects.contains(&id) { self.links.arrival_phi(cx, now, &id) } else { 0.0 };
-        if entry.is_online() && entry.state() == State::Alive {
-            return history.min(cx.config().phi_suspect); // The arrival history alone doesn't raise a suspicion.
-        }
-        entry.accuser().map_or(history, |(_, phi)| phi)
-    }
-
-    /// A member's entry together with the measurements.
-    pub(crate) fn describe(&self, cx: &Context, view: &View, now: Moment, entry: &Entry) -> Member {
-        let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(cx, view, now, entry);
-        let mut suspected_by = Vec::from_iter(entry.accuser().map(|(by, _)| by));
-        if entry.state() != State::Alive && self.is_investigating(&id) && !suspected_by.contains(&cx.me()) {
-            suspected_by.push(cx.me());
-        }
-        Member {
-            id,
-            name: entry.name().clone(),
-            name_conflict: entry.is_online() && view.name_conflict(&id).is_some(),
-            state,
-            unverified: entry.unverified().is_some(),
-            offline_for: entry.offline_for(now).filter(|_| id != cx.me()),
-            generation: entry.version().generation,
-            incarnation: entry.version().incarnation,
-            phi,
-            overdue: entry.state() == State::Alive && !entry.is_down() && phi >= cx.config().phi_down,
-            rtt: self.links.round_trip(&id),
-            heard,
-            addresses: entry.addresses().to_vec(),
-            rto: self.links.rto(cx, &id),
-            tags: entry.record().statement().tags.clone(),
-            role: entry.role(),
-            suspected_by,
-            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
-            stall_mean: view.stall_mean(cx.config(), &id),
-            connected,
-            observed,
-        }
+    /// The state of the members at `now`, for clients.
+    pub(crate) fn status<'a>(&'a self, cx: &'a Context, view: &'a View, now: Moment) -> Status<'a> {
+        Status::new(cx, view, &self.links, &self.investigations, &self.subjects, now)
     }
 }
 

@@ -1,0 +1,96 @@
+//! Combines the view's entries with the detector's measurements, for clients.
+
+use crate::context::Context;
+use crate::detector::investigation::Investigations;
+use crate::detector::links::Links;
+use crate::view::View;
+use crate::view::entry::Entry;
+use crate::view::member::{Liveness, Member};
+use crate::view::version::State;
+use chinwag_base::{Moment, NodeId};
+use std::collections::BTreeSet;
+
+/// Read-only access to the view and the detector at one moment.
+pub(crate) struct Status<'a> {
+    cx: &'a Context,
+    view: &'a View,
+    links: &'a Links,
+    investigations: &'a Investigations,
+    subjects: &'a BTreeSet<NodeId>,
+    now: Moment,
+}
+
+impl<'a> Status<'a> {
+    pub(super) fn new(
+        cx: &'a Context,
+        view: &'a View,
+        links: &'a Links,
+        investigations: &'a Investigations,
+        subjects: &'a BTreeSet<NodeId>,
+        now: Moment,
+    ) -> Self {
+        Status { cx, view, links, investigations, subjects, now }
+    }
+
+    pub(crate) fn liveness(&self, entry: &Entry) -> Liveness {
+        let Status { cx, view, now, .. } = *self;
+        let id = entry.record().id();
+        let phi = self.investigations.phi(cx, view, self.links, now, &id);
+        Liveness {
+            id,
+            state: if entry.is_down() { State::Down } else { entry.state() },
+            remembered: entry.is_not_yet_heard(),
+            phi: phi.unwrap_or_else(|| self.phi_without_investigation(entry)),
+            heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
+            connected: cx.is_connected(&id),
+            observed: self.subjects.contains(&id),
+        }
+    }
+
+    /// Phi of the accusation, or of a subject's current silence.
+    fn phi_without_investigation(&self, entry: &Entry) -> f64 {
+        let Status { cx, now, .. } = *self;
+        let id = entry.record().id();
+        let history = if self.subjects.contains(&id) { self.links.arrival_phi(cx, now, &id) } else { 0.0 };
+        if entry.is_online() && entry.state() == State::Alive {
+            return history.min(cx.config().phi_suspect); // The arrival history alone doesn't raise a suspicion.
+        }
+        entry.accuser().map_or(history, |(_, phi)| phi)
+    }
+
+    /// A member's entry together with the measurements.
+    pub(crate) fn member(&self, entry: &Entry) -> Member {
+        let Status { cx, view, now, .. } = *self;
+        let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(entry);
+        let mut suspected_by = Vec::from_iter(entry.accuser().map(|(by, _)| by));
+        if entry.state() != State::Alive
+            && self.investigations.contains(&id)
+            && !suspected_by.contains(&cx.me())
+        {
+            suspected_by.push(cx.me());
+        }
+        Member {
+            id,
+            name: entry.name().clone(),
+            name_conflict: entry.is_online() && view.name_conflict(&id).is_some(),
+            state,
+            unverified: entry.unverified().is_some(),
+            offline_for: entry.offline_for(now).filter(|_| id != cx.me()),
+            generation: entry.version().generation,
+            incarnation: entry.version().incarnation,
+            phi,
+            overdue: entry.state() == State::Alive && !entry.is_down() && phi >= cx.config().phi_down,
+            rtt: self.links.round_trip(&id),
+            heard,
+            addresses: entry.addresses().to_vec(),
+            rto: self.links.rto(cx, &id),
+            tags: entry.record().statement().tags.clone(),
+            role: entry.role(),
+            suspected_by,
+            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
+            stall_mean: view.stall_mean(cx.config(), &id),
+            connected,
+            observed,
+        }
+    }
+}
