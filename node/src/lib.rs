@@ -17,7 +17,9 @@ mod event;
 mod io;
 pub mod lanes;
 mod leave;
+mod member_feed;
 mod node;
+mod pending_reads;
 pub mod wire;
 
 pub use event::{Event, FrameFault};

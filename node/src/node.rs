@@ -4,15 +4,16 @@ use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameFault};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
+use crate::member_feed::{MemberFeed, pass_access};
+use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame};
-use chinwag_base::limits::{BAD_FRAMES_MAX, WAITS_MAX};
-use chinwag_base::{Core, Digest, Lane, Moment, NodeId, OverlayId, ReplicaId, RequestId, Role, WallTime};
-use chinwag_crdt::{Dot, Signer, Verifier};
+use chinwag_base::limits::BAD_FRAMES_MAX;
+use chinwag_base::{Core, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
+use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{Gossip, Message};
-use chinwag_membership::{Member, Membership, State};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
+use chinwag_membership::Membership;
+use std::collections::{BTreeMap, VecDeque};
 
 /// One overlay node.
 pub struct Node {
@@ -21,46 +22,27 @@ pub struct Node {
     dht: Dht,
     outputs: VecDeque<Output>,
     admitted: AdmittedPeers,
-    /// Reads that wait until a write is visible.
-    awaits: BTreeMap<RequestId, Await>,
-    /// The digest of the replica's clock when they were last compared with it.
-    clock: Digest,
-    /// Until then, stored members that haven't been heard yet count as alive for gossip, so that `--wait
-    /// all` right after a start doesn't mean this node alone.
-    hope_until: Option<Moment>,
-    /// The same for the DHT, where they count as owners: see [`OWNERS_GRACE`].
-    owners_grace_until: Option<Moment>,
+    pending_reads: PendingReads,
+    feed: MemberFeed,
     /// Undecodable and forged frames per peer, since it connected.
     bad_frames: BTreeMap<NodeId, u32>,
     /// The running request to leave.
     leave: Option<Leave>,
-    /// Whether gossip and DHT were last told that the member list is complete.
-    knows_all_members: bool,
     overlay: OverlayId,
     verifier: Verifier,
-    /// Until [`Node::recover`]: the connected peers. `gossip` is empty so long, and must not meet them.
+    /// Until [`Node::recover`]: the connected peers. `gossip` is still empty, and must not exchange state with them.
     waiting: Option<BTreeMap<NodeId, WaitingPeer>>,
 }
 
 /// A peer that connected before the replicated state was recovered.
 struct WaitingPeer {
     role: Role,
-    /// Its opening of an exchange. Its other messages are dropped: the exchange makes up for them.
+    /// Its first message of an exchange. Its other messages are dropped: the exchange makes up for them.
     compare: Option<Message>,
 }
 
-/// How long after a start the DHT waits for stored members. Long enough to connect to those that are online, and shorter than a
-/// client waits, so that a laptop that starts alone serves its records.
-const OWNERS_GRACE: Duration = Duration::from_secs(3);
-
 /// With equal seeds, two cores would draw the same jitter.
 const GOSSIP_SEED: u64 = 0x9e37_79b9_7f4a_7c15;
-
-#[derive(Debug)]
-struct Await {
-    token: Vec<Dot>,
-    until: Moment,
-}
 
 impl Node {
     /// A node with the state recovered from disk. `me.generation` must be new and durable.
@@ -68,8 +50,7 @@ impl Node {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
-        // As long as a decision by silence alone takes.
-        let hope_until = (!recovered.members.members.is_empty()).then(|| now + config.membership.silence_min);
+        let feed = MemberFeed::new(!recovered.members.members.is_empty(), config.membership.silence_min, now);
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
@@ -85,13 +66,10 @@ impl Node {
                 .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
             admitted: AdmittedPeers::default(),
-            awaits: BTreeMap::new(),
-            clock: Digest::default(),
-            hope_until,
-            owners_grace_until: hope_until.map(|until| until.min(now + OWNERS_GRACE)),
+            pending_reads: PendingReads::default(),
+            feed,
             bad_frames: BTreeMap::new(),
             leave: None,
-            knows_all_members: true,
             overlay,
             verifier: config.verifier,
             waiting: None,
@@ -147,13 +125,12 @@ impl Core for Node {
                 self.membership.handle(now, chinwag_membership::Input::Tick);
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
-                self.expire_awaits(now);
-                let graces = [&mut self.hope_until, &mut self.owners_grace_until];
-                if graces.into_iter().filter_map(|until| until.take_if(|until| *until <= now)).count() > 0 {
+                self.outputs.extend(self.pending_reads.expire(now));
+                if self.feed.end_expired_grace(now) {
                     self.pass_members(now);
                 }
             }
-            Input::Frame { from, lane, bytes } => self.frame(now, from, lane, &bytes),
+            Input::Frame { from, lane, bytes } => self.on_frame(now, from, lane, &bytes),
             Input::Connected { peer, grant } => {
                 self.bad_frames.remove(&peer);
                 let role = self.membership.role(&grant);
@@ -183,7 +160,9 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
             }
-            Input::Await { request, token, until } => self.begin_await(request, token, until),
+            Input::Await { request, token, until } => {
+                self.outputs.extend(self.pending_reads.add(self.gossip.replica(), request, token, until));
+            }
             Input::Leave { request, force, until } => {
                 match self.leave.as_mut().map(|leave| leave.retry(request, force, now)) {
                     None => self.set_leave(now, Some(Leave::new(request, force, until, now))),
@@ -204,7 +183,7 @@ impl Core for Node {
                 if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
                     self.set_leave(now, None);
                 }
-                self.awaits.remove(&request);
+                self.pending_reads.cancel(request);
                 self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
@@ -221,15 +200,13 @@ impl Core for Node {
     }
 
     fn next_deadline(&self) -> Option<Moment> {
-        let awaits = self.awaits.values().map(|a| a.until).min();
         let cores = [self.membership.next_deadline(), self.gossip.next_deadline(), self.dht.next_deadline()];
         cores
             .into_iter()
             .chain([
                 self.leave.as_ref().and_then(Leave::deadline),
-                awaits,
-                self.hope_until,
-                self.owners_grace_until,
+                self.pending_reads.next_deadline(),
+                self.feed.next_deadline(),
             ])
             .flatten()
             .min()
@@ -305,7 +282,7 @@ impl Node {
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
         }
-        // It may stem from an earlier connection.
+        // The measurement may be from an earlier connection.
         if let Some(rtt) = self.membership.round_trip(&peer) {
             self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
         }
@@ -336,7 +313,7 @@ impl Node {
         }
     }
 
-    fn frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
+    fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
         let frame = wire::decode(lane, bytes).map_err(FrameFault::from);
         let checked = frame.and_then(|frame| match &frame {
             frame if !frame.may_travel_on(lane) => Err(FrameFault::Lane),
@@ -371,78 +348,30 @@ impl Node {
         }
     }
 
-    fn begin_await(&mut self, request: RequestId, token: Vec<Dot>, until: Moment) {
-        if self.is_visible(&token) {
-            self.visible(request, Some(true));
-        } else if self.awaits.len() >= WAITS_MAX {
-            self.visible(request, None);
-        } else {
-            self.awaits.insert(request, Await { token, until });
-        }
-    }
-
-    fn is_visible(&self, token: &[Dot]) -> bool {
-        let clock = self.gossip.replica().clock();
-        token.iter().all(|dot| clock.covers(*dot))
-    }
-
-    fn resolve_awaits(&mut self) {
-        let visible: Vec<RequestId> = self
-            .awaits
-            .iter()
-            .filter(|(_, a)| self.is_visible(&a.token))
-            .map(|(request, _)| *request)
-            .collect();
-        for request in visible {
-            self.awaits.remove(&request);
-            self.visible(request, Some(true));
-        }
-    }
-
-    fn expire_awaits(&mut self, now: Moment) {
-        let late: Vec<RequestId> =
-            self.awaits.iter().filter(|(_, a)| a.until <= now).map(|(request, _)| *request).collect();
-        for request in late {
-            self.awaits.remove(&request);
-            self.visible(request, Some(false));
-        }
-    }
-
-    fn visible(&mut self, request: RequestId, is_visible: Option<bool>) {
-        self.outputs.push_back(Output::Reply { request, reply: Reply::Visible(is_visible) });
-    }
-
     /// Drains the cores until all are idle. The output of one may be an input for another.
     fn drain(&mut self, now: Moment) {
         loop {
-            let mut quiet = true;
+            let mut is_idle = true;
             while let Some(output) = self.membership.poll_output() {
-                quiet = false;
-                let is_new_roll = matches!(output, chinwag_membership::Output::Enrol(_));
+                is_idle = false;
+                let has_access_changed = matches!(output, chinwag_membership::Output::Enrol(_));
                 self.membership_output(output);
-                if is_new_roll {
-                    self.pass_writers(now);
-                    self.pass_ended_guests(now);
+                if has_access_changed {
+                    pass_access(now, &self.membership, &mut self.gossip, &mut self.dht);
                     self.review_peers(now);
                 }
             }
-            self.pass_changed_members(now);
-            if self.knows_all_members != self.membership.knows_all_members() {
-                self.pass_members(now);
-            }
+            self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
             while let Some(output) = self.gossip.poll_output() {
-                quiet = false;
+                is_idle = false;
                 self.gossip_output(output);
             }
             while let Some(output) = self.dht.poll_output() {
-                quiet = false;
+                is_idle = false;
                 self.dht_output(now, output);
             }
-            let clock = self.gossip.replica().clock_digest();
-            if std::mem::replace(&mut self.clock, clock) != clock {
-                self.resolve_awaits();
-            }
-            if quiet {
+            self.outputs.extend(self.pending_reads.resolve(self.gossip.replica()));
+            if is_idle {
                 return;
             }
         }
@@ -499,71 +428,8 @@ impl Node {
         });
     }
 
-    /// Passes the whole membership to gossip and DHT.
     fn pass_members(&mut self, now: Moment) {
-        self.membership.take_changed();
-        let told = self.membership.members(now).map(|member| self.tell_of(member));
-        let (members, owners): (Vec<_>, Vec<_>) = told.unzip();
-        self.knows_all_members = self.membership.knows_all_members();
-        // In this order, so that no core takes a partial list for complete.
-        if !self.knows_all_members {
-            self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
-        }
-        self.gossip.handle(now, chinwag_gossip::Input::Members { members });
-        self.gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
-        self.dht.handle(now, chinwag_dht::Input::MembersKnown(false));
-        self.dht.handle(now, chinwag_dht::Input::Members { members: owners });
-        self.dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
-        self.pass_writers(now);
-        self.pass_ended_guests(now);
-    }
-
-    /// Passes changed members to gossip and DHT: in a large overlay, few of many.
-    fn pass_changed_members(&mut self, now: Moment) {
-        let changed = self.membership.take_changed();
-        if changed.is_empty() {
-            return;
-        }
-        self.pass_ended_guests(now);
-        let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
-        for id in changed {
-            match self.membership.member(now, &id).map(|member| self.tell_of(member)) {
-                Some((member, owner)) => {
-                    members.push(member);
-                    owners.push(owner);
-                }
-                None => gone.push(id),
-            }
-        }
-        self.gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
-        self.dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
-        let rtt = |peer: NodeId| Some((peer, self.membership.round_trip(&peer)?));
-        let round_trips: Vec<_> = self.dht.unmeasured().filter_map(rtt).collect();
-        if !round_trips.is_empty() {
-            self.dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
-        }
-    }
-
-    fn pass_writers(&mut self, now: Moment) {
-        let writers: BTreeSet<NodeId> = self.membership.roll().writers().collect();
-        self.gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
-        self.dht.handle(now, chinwag_dht::Input::Writers(writers));
-    }
-
-    /// Gossip must know that a guest has ended before it learns that the guest is gone.
-    fn pass_ended_guests(&mut self, now: Moment) {
-        self.gossip.handle(now, chinwag_gossip::Input::EndedGuests(self.membership.ended_guests().collect()));
-    }
-
-    /// A member as gossip and DHT need it.
-    fn tell_of(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
-        let is_unheard = member.unverified && member.heard.is_none();
-        let [alive, is_owner] = [self.hope_until, self.owners_grace_until]
-            .map(|grace| member.state.is_present() || grace.is_some() && is_unheard);
-        let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
-        let Member { id: node, rtt, generation, role, .. } = member;
-        let owner = chinwag_dht::Member { node, alive: is_owner, suspect, role, rtt };
-        (chinwag_gossip::Member { node, alive, stopped, generation, role }, owner)
+        self.feed.pass_all(now, &mut self.membership, &mut self.gossip, &mut self.dht);
     }
 }
 

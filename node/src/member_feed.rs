@@ -1,0 +1,138 @@
+//! Feeds the membership's view to gossip and the DHT, which don't import it.
+
+use chinwag_base::{Core, Moment, NodeId};
+use chinwag_dht::Dht;
+use chinwag_gossip::Gossip;
+use chinwag_membership::{Member, Membership, State};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Time after a start for which the DHT waits for stored members. Long enough to connect to those that are online, and
+/// shorter than a client waits, so that a laptop that starts alone serves its records.
+const DHT_GRACE: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct MemberFeed {
+    /// Until then, stored members that haven't been heard yet count as alive for gossip, so that `--wait all` right after
+    /// a start doesn't mean this node alone.
+    gossip_grace: Option<Moment>,
+    /// Until then, these members count as owners in the DHT.
+    dht_grace: Option<Moment>,
+    /// Whether the member list was complete when it was last passed on.
+    knows_all_members: bool,
+}
+
+impl MemberFeed {
+    /// `silence_timeout` is the time after which the membership declares a silent member down without NACKs.
+    pub(crate) fn new(has_stored_members: bool, silence_timeout: Duration, now: Moment) -> Self {
+        MemberFeed {
+            gossip_grace: has_stored_members.then(|| now + silence_timeout),
+            dht_grace: has_stored_members.then(|| now + silence_timeout.min(DHT_GRACE)),
+            knows_all_members: true,
+        }
+    }
+
+    /// Ends the grace periods that are over. Returns whether there was one; all members must be passed on again then.
+    pub(crate) fn end_expired_grace(&mut self, now: Moment) -> bool {
+        let graces = [&mut self.gossip_grace, &mut self.dht_grace];
+        graces.into_iter().filter_map(|until| until.take_if(|until| *until <= now)).count() > 0
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.gossip_grace.into_iter().chain(self.dht_grace).min()
+    }
+
+    /// Passes the whole membership to gossip and DHT.
+    pub(crate) fn pass_all(
+        &mut self,
+        now: Moment,
+        membership: &mut Membership,
+        gossip: &mut Gossip,
+        dht: &mut Dht,
+    ) {
+        membership.take_changed();
+        let converted = membership.members(now).map(|member| self.convert(member));
+        let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
+        self.knows_all_members = membership.knows_all_members();
+        // In this order, so that no core takes a partial list for complete.
+        if !self.knows_all_members {
+            gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
+        }
+        gossip.handle(now, chinwag_gossip::Input::Members { members });
+        gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
+        dht.handle(now, chinwag_dht::Input::MembersKnown(false));
+        dht.handle(now, chinwag_dht::Input::Members { members: owners });
+        dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
+        pass_access(now, membership, gossip, dht);
+    }
+
+    /// Passes on what has changed since the last call.
+    pub(crate) fn pass_changes(
+        &mut self,
+        now: Moment,
+        membership: &mut Membership,
+        gossip: &mut Gossip,
+        dht: &mut Dht,
+    ) {
+        self.pass_changed_members(now, membership, gossip, dht);
+        if self.knows_all_members != membership.knows_all_members() {
+            self.pass_all(now, membership, gossip, dht);
+        }
+    }
+
+    /// Passes changed members to gossip and DHT: in a large overlay, few of many.
+    fn pass_changed_members(
+        &self,
+        now: Moment,
+        membership: &mut Membership,
+        gossip: &mut Gossip,
+        dht: &mut Dht,
+    ) {
+        let changed = membership.take_changed();
+        if changed.is_empty() {
+            return;
+        }
+        pass_expired_guests(now, membership, gossip);
+        let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
+        for id in changed {
+            match membership.member(now, &id).map(|member| self.convert(member)) {
+                Some((member, owner)) => {
+                    members.push(member);
+                    owners.push(owner);
+                }
+                None => gone.push(id),
+            }
+        }
+        gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
+        dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
+        let rtt = |peer: NodeId| Some((peer, membership.round_trip(&peer)?));
+        let round_trips: Vec<_> = dht.unmeasured().filter_map(rtt).collect();
+        if !round_trips.is_empty() {
+            dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
+        }
+    }
+
+    /// A member as gossip and DHT need it.
+    fn convert(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
+        let is_unheard = member.unverified && member.heard.is_none();
+        let [alive, is_owner] = [self.gossip_grace, self.dht_grace]
+            .map(|grace| member.state.is_present() || grace.is_some() && is_unheard);
+        let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
+        let Member { id: node, rtt, generation, role, .. } = member;
+        let owner = chinwag_dht::Member { node, alive: is_owner, suspect, role, rtt };
+        (chinwag_gossip::Member { node, alive, stopped, generation, role }, owner)
+    }
+}
+
+/// Passes on the writers and the expired guests, which follow from the access list.
+pub(crate) fn pass_access(now: Moment, membership: &Membership, gossip: &mut Gossip, dht: &mut Dht) {
+    let writers: BTreeSet<NodeId> = membership.roll().writers().collect();
+    gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
+    dht.handle(now, chinwag_dht::Input::Writers(writers));
+    pass_expired_guests(now, membership, gossip);
+}
+
+/// Gossip must know that a guest has expired before it learns that the guest is removed.
+fn pass_expired_guests(now: Moment, membership: &Membership, gossip: &mut Gossip) {
+    gossip.handle(now, chinwag_gossip::Input::EndedGuests(membership.ended_guests().collect()));
+}

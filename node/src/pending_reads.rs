@@ -1,0 +1,80 @@
+//! Read-your-writes: reads that wait until a write is visible in the local replica.
+
+use crate::io::{Output, Reply};
+use chinwag_base::limits::WAITS_MAX;
+use chinwag_base::{Digest, Moment, RequestId};
+use chinwag_crdt::{Dot, Replica};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub(crate) struct PendingReads {
+    reads: BTreeMap<RequestId, PendingRead>,
+    /// The digest of the replica's clock when the reads were last compared with it.
+    clock: Digest,
+}
+
+#[derive(Debug)]
+struct PendingRead {
+    token: Vec<Dot>,
+    until: Moment,
+}
+
+impl PendingReads {
+    /// Adds a read. Returns its reply at once if the write is visible, or if too many reads wait.
+    pub(crate) fn add(
+        &mut self,
+        replica: &Replica,
+        request: RequestId,
+        token: Vec<Dot>,
+        until: Moment,
+    ) -> Option<Output> {
+        if is_visible(replica, &token) {
+            return Some(reply(request, Some(true)));
+        }
+        if self.reads.len() >= WAITS_MAX {
+            return Some(reply(request, None));
+        }
+        self.reads.insert(request, PendingRead { token, until });
+        None
+    }
+
+    pub(crate) fn cancel(&mut self, request: RequestId) {
+        self.reads.remove(&request);
+    }
+
+    /// Answers the reads whose writes have become visible.
+    pub(crate) fn resolve(&mut self, replica: &Replica) -> Vec<Output> {
+        let clock = replica.clock_digest();
+        if std::mem::replace(&mut self.clock, clock) == clock {
+            return Vec::new();
+        }
+        self.answer(true, |read| is_visible(replica, &read.token))
+    }
+
+    /// Answers the reads that have timed out.
+    pub(crate) fn expire(&mut self, now: Moment) -> Vec<Output> {
+        self.answer(false, |read| read.until <= now)
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.reads.values().map(|read| read.until).min()
+    }
+
+    fn answer(&mut self, is_visible: bool, is_due: impl Fn(&PendingRead) -> bool) -> Vec<Output> {
+        let mut replies = Vec::new();
+        self.reads.retain(|request, read| {
+            let is_due = is_due(read);
+            replies.extend(is_due.then(|| reply(*request, Some(is_visible))));
+            !is_due
+        });
+        replies
+    }
+}
+
+fn is_visible(replica: &Replica, token: &[Dot]) -> bool {
+    token.iter().all(|dot| replica.clock().covers(*dot))
+}
+
+fn reply(request: RequestId, is_visible: Option<bool>) -> Output {
+    Output::Reply { request, reply: Reply::Visible(is_visible) }
+}
