@@ -140,7 +140,7 @@ pub enum Event {
         why: &'static str,
     },
     /// This node has asked a member without a direct connection to dial it.
-    Knocked {
+    HolePunchRequested {
         /// The member.
         peer: NodeId,
     },

@@ -1,7 +1,7 @@
 //! The recent evidence behind each member's state, for `chinwag explain`. No decision reads it.
 
 use crate::io::DialFailure;
-use crate::message::Found;
+use crate::message::ProbeResult;
 use crate::priority_map::PriorityMap;
 use crate::view::version::State;
 use chinwag_base::limits::{CASES_MAX, EVIDENCE_PER_CASE_MAX};
@@ -13,25 +13,25 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Evidence {
     /// It missed the time-out of a ping. This alone causes no suspicion.
-    Unanswered {
+    PingTimeout {
         /// The time-out.
         rto: Duration,
     },
     /// Its connection to this node broke.
-    Broken,
+    ConnectionLost,
     /// A dial failed.
-    NotReached(DialFailure),
+    DialFailed(DialFailure),
     /// These verifiers were asked to ping it.
-    Asked(Vec<NodeId>),
+    IndirectProbesSent(Vec<NodeId>),
     /// A verifier's result.
-    Found {
+    IndirectProbeResult {
         /// The verifier.
         by: NodeId,
         /// A sign of life, silence, or a refused connection.
-        found: Found,
+        result: ProbeResult,
     },
     /// A peer claims that it is down. We are connected to it, so we check first.
-    Told {
+    DownClaimed {
         /// The claimant.
         by: NodeId,
         /// Phi of the claimed verdict.
@@ -47,20 +47,20 @@ pub enum Evidence {
         phi: f64,
     },
     /// Silent for so long that this node alone considers it down, because too few verifiers exist.
-    GivenUp {
+    SilenceTimeout {
         /// How long it had been silent.
         silent: Duration,
     },
     /// This process stalled, so the evidence collected until then was discarded.
-    Voided,
+    LocalStall,
     /// No member answered this node, as if its network had failed, so the evidence collected until then was discarded.
-    Offline,
+    LocalOutage,
     /// A frame from it arrived during the investigation.
-    Answered,
+    FrameReceived,
     /// It announced itself as alive at this incarnation: joined, returned, or refuted an accusation.
     Alive(Incarnation),
     /// Another member confirms that it is alive.
-    Vouched,
+    ConfirmedByPeer,
     /// Its daemon was shut down. It is still a member.
     Stopped,
 }
@@ -70,25 +70,27 @@ impl Evidence {
     fn turns(&self) -> bool {
         !matches!(
             self,
-            Evidence::Unanswered { .. }
-                | Evidence::Broken
-                | Evidence::NotReached(_)
-                | Evidence::Asked(_)
-                | Evidence::Found { .. }
-                | Evidence::Told { .. }
+            Evidence::PingTimeout { .. }
+                | Evidence::ConnectionLost
+                | Evidence::DialFailed(_)
+                | Evidence::IndirectProbesSent(_)
+                | Evidence::IndirectProbeResult { .. }
+                | Evidence::DownClaimed { .. }
         )
     }
 
     /// Merges a repetition of the same evidence. Returns false if `other` is different.
     fn absorb(&mut self, other: &Evidence) -> bool {
         match (&mut *self, other) {
-            (Evidence::Unanswered { rto }, Evidence::Unanswered { rto: latest }) => *rto = *latest,
-            (Evidence::Asked(all), Evidence::Asked(more)) => {
+            (Evidence::PingTimeout { rto }, Evidence::PingTimeout { rto: latest }) => *rto = *latest,
+            (Evidence::IndirectProbesSent(all), Evidence::IndirectProbesSent(more)) => {
                 all.extend(more);
                 all.sort_unstable();
                 all.dedup();
             }
-            (Evidence::Told { by, phi }, Evidence::Told { by: again, phi: latest }) if by == again => {
+            (Evidence::DownClaimed { by, phi }, Evidence::DownClaimed { by: again, phi: latest })
+                if by == again =>
+            {
                 *phi = *latest;
             }
             (this, other) => return this == other,
@@ -99,7 +101,7 @@ impl Evidence {
 
 /// One piece of evidence, with the number of repetitions.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Noted {
+pub struct LoggedEvidence {
     /// First occurrence.
     pub first: Moment,
     /// Latest occurrence.
@@ -113,7 +115,7 @@ pub struct Noted {
 /// Recent evidence for all members.
 #[derive(Debug, Default)]
 pub(crate) struct EvidenceLog {
-    cases: BTreeMap<NodeId, VecDeque<Noted>>,
+    cases: BTreeMap<NodeId, VecDeque<LoggedEvidence>>,
     /// Time of the latest entry of each.
     changed: PriorityMap<NodeId, Moment>,
 }
@@ -139,7 +141,7 @@ impl EvidenceLog {
         if case.len() >= EVIDENCE_PER_CASE_MAX {
             case.pop_front();
         }
-        case.push_back(Noted { first: now, last: now, times: 1, evidence });
+        case.push_back(LoggedEvidence { first: now, last: now, times: 1, evidence });
     }
 
     pub(crate) fn forget(&mut self, id: &NodeId) {
@@ -148,7 +150,7 @@ impl EvidenceLog {
     }
 
     /// Evidence for a member, oldest first.
-    pub(crate) fn of(&self, id: &NodeId) -> impl Iterator<Item = &Noted> {
+    pub(crate) fn of(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
         self.cases.get(id).into_iter().flatten()
     }
 }
@@ -163,7 +165,7 @@ mod tests {
         let id = |n: usize| identity(n, 1).keypair.id();
         let mut cases = EvidenceLog::default();
         for n in 0..=CASES_MAX {
-            cases.add(Moment::from_millis(n as u64), id(n), Evidence::Broken);
+            cases.add(Moment::from_millis(n as u64), id(n), Evidence::ConnectionLost);
         }
         assert_eq!(
             (cases.cases.len(), cases.of(&id(0)).count(), cases.of(&id(1)).count()),
@@ -182,18 +184,18 @@ mod tests {
         let [one, by, other] = [1, 2, 3].map(|n| identity(n, 1).keypair.id());
         let mut cases = EvidenceLog::default();
         let mut note = |ms, evidence| cases.add(Moment::from_millis(ms), one, evidence);
-        let silent = |by| Evidence::Found { by, found: Found::Silent };
+        let silent = |by| Evidence::IndirectProbeResult { by, result: ProbeResult::Silent };
         note(1, silent(by));
-        note(2, Evidence::Asked(vec![by]));
+        note(2, Evidence::IndirectProbesSent(vec![by]));
         note(3, silent(by));
-        note(4, Evidence::Asked(vec![other, by]));
+        note(4, Evidence::IndirectProbesSent(vec![other, by]));
         note(5, silent(other));
-        note(6, Evidence::Answered);
+        note(6, Evidence::FrameReceived);
         note(7, silent(by));
         let all: Vec<_> = cases.of(&one).map(|n| (n.first.as_millis(), n.times)).collect();
         assert_eq!(all, [(1, 2), (2, 2), (5, 1), (6, 1), (7, 1)]);
         let asked = cases.of(&one).find_map(|n| match &n.evidence {
-            Evidence::Asked(all) => Some(all.len()),
+            Evidence::IndirectProbesSent(all) => Some(all.len()),
             _ => None,
         });
         assert_eq!(asked, Some(2));

@@ -2,7 +2,7 @@
 
 use crate::connect::connections::Route;
 use crate::event::Event;
-use crate::message::{Message, Report};
+use crate::message::{Message, ReachReport};
 use crate::view::snapshots::StoredMembers;
 use chinwag_base::{Address, Lane, NodeId, Notice, RequestId, Tags, WallTime};
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ pub enum Input {
         message: Message,
     },
     /// A frame of another protocol (state, records) arrived: a sign of life.
-    Heard {
+    FrameReceived {
         /// The sender.
         peer: NodeId,
     },
@@ -31,7 +31,7 @@ pub enum Input {
         /// The member.
         peer: NodeId,
     },
-    /// The route of a connection: after `Connected`, and when another connection takes over. [`Route::Near`] until then.
+    /// The route of a connection: after `Connected`, and when another connection takes over. [`Route::Local`] until then.
     Route {
         /// The member.
         peer: NodeId,
@@ -39,13 +39,13 @@ pub enum Input {
         route: Route,
     },
     /// A network interface of this machine has gained or lost an address.
-    Moved,
+    NetworkChanged,
     /// The last connection to this member closed.
     Disconnected {
         /// The member.
         peer: NodeId,
         /// The cause.
-        reason: Lost,
+        reason: DisconnectCause,
     },
     /// A dial requested by [`Output::Dial`] failed.
     DialFailed {
@@ -56,7 +56,7 @@ pub enum Input {
     },
     /// Another protocol has a frame for this member. In an overlay too large for a full mesh it is dialled, and the
     /// connection is kept for a while.
-    Wanted {
+    ConnectionNeeded {
         /// The member.
         peer: NodeId,
     },
@@ -72,7 +72,7 @@ pub enum Input {
         addresses: Vec<Address>,
     },
     /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
-    Meet {
+    Rendezvous {
         /// The member.
         peer: NodeId,
         /// Its addresses.
@@ -83,7 +83,7 @@ pub enum Input {
         /// Duration of the stall.
         lasted: Duration,
     },
-    /// A client asks which members answer, and which can't reach each other. Answered by [`Reply::Reached`].
+    /// A client asks which members answer, and which can't reach each other. Answered by [`Reply::Reach`].
     Reach {
         /// Request id, repeated in the answer.
         request: RequestId,
@@ -107,7 +107,7 @@ pub enum Input {
 
 /// How a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Lost {
+pub enum DisconnectCause {
     /// The peer reset it; its process may be dead.
     Reset,
     /// The peer closed it. Its process may be dead, because the kernel closes the connections of a killed process.
@@ -134,11 +134,11 @@ pub enum DialFailure {
 
 /// The result of a reach call.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Reached {
+pub struct ReachResult {
     /// Members that were alive or suspect at the time of the call, without this node.
     pub asked: BTreeSet<NodeId>,
     /// The reports in id order, ours included, each with its delay.
-    pub reports: Vec<(Report, Duration)>,
+    pub reports: Vec<(ReachReport, Duration)>,
     /// Time until the last answer, or until the call timed out.
     pub after: Duration,
 }
@@ -147,7 +147,7 @@ pub struct Reached {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
     /// The result of a reach call; `None` if too many are open.
-    Reached(Option<Reached>),
+    Reach(Option<ReachResult>),
 }
 
 /// An output.
@@ -192,7 +192,7 @@ pub enum Output {
         members: Arc<StoredMembers>,
     },
     /// These notices are new. The roll has changed, and with it the peers that may connect.
-    Enrol(Vec<Arc<Notice>>),
+    AccessChanged(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {
         /// The request id.
@@ -203,5 +203,5 @@ pub enum Output {
     /// An event, for logs and metrics.
     Event(Event),
     /// The goodbyes are sent: flush the lanes, then the process may exit.
-    Departed,
+    ShutdownReady,
 }

@@ -18,7 +18,7 @@
 //! - **Removals** (`enrolment`, `leaving`): a node is a member until an admin signs its eviction or it signs its leave. No timer
 //!   removes a member. All members store these notices, and the records (`persistence`).
 //! - **Rumours** ([`rumour`]): which records and claims are accepted, as pure functions.
-//! - **News** (`news`) piggybacks on probes and is pushed while hot; **digests** (`exchange`) find what news missed.
+//! - **News** (`updates`) piggybacks on probes and is pushed while hot; **digests** (`exchange`) find what news missed.
 //! - **Checked claims** (`checking`): a claim that a member is down is accepted at once only without a connection to
 //!   that member. Connected peers probe it first, and start early enough that the claim isn't delayed.
 //! - **Healing** (`dialing`): a member that is offline is redialled after one second to one minute, and up to ten
@@ -37,7 +37,7 @@
 //!
 //! - `Connected` reports the first connection to a peer, `Disconnected` the loss of the last; in between, `Send` works.
 //! - `Dial` ends in `Connected`, or in `DialFailed` with the *host's* response: [`DialFailure::Refused`] is evidence.
-//! - Frames of other protocols are signs of life too: pass [`Input::Heard`].
+//! - Frames of other protocols are signs of life too: pass [`Input::FrameReceived`].
 //!
 //! ```
 //! # use chinwag_membership::*;
@@ -82,16 +82,17 @@ pub use config::{Config, Identity, Profile};
 pub use connect::connections::Route;
 pub use detector::isolation::Isolation;
 pub use event::Event;
-pub use evidence::{Evidence, Noted};
-pub use io::{DialFailure, Input, Lost, Output, Reached, Reply};
+pub use evidence::{Evidence, LoggedEvidence};
+pub use io::{DialFailure, DisconnectCause, Input, Output, ReachResult, Reply};
 pub use membership::Membership;
 pub use message::{
-    Ack, Answer, Brief, Call, Claim, Finding, Found, Hello, Hindrance, Knock, Message, PARTS_BITS_MAX, Parts,
-    Ping, Purpose, Report, Summary, Unheard, Update, Verdict, Verify,
+    Ack, Claim, Hello, HolePunch, MemberVersion, Message, PARTS_BITS_MAX, Parts, Ping, PingReq, PingReqReply,
+    ProbeResult, Purpose, ReachQuery, ReachReply, ReachReport, Summary, UnreachablePeer, UnreachableReason,
+    Update, Verdict,
 };
 pub use view::member::{Liveness, Member};
 pub use view::pool::RecordPool;
-pub use view::record::{INCARNATION_MAX, Record, RecordError, Standing, Statement};
+pub use view::record::{AnnouncedState, INCARNATION_MAX, Record, RecordError, Statement};
 pub use view::rumour;
 pub use view::snapshots::{StoredMember, StoredMembers};
 pub use view::version::{State, Version};

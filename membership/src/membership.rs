@@ -13,8 +13,8 @@ use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::Leaves;
 use crate::dissemination::view_sync::ViewSync;
-use crate::evidence::{Evidence, Noted};
-use crate::io::{DialFailure, Input, Lost, Output};
+use crate::evidence::{Evidence, LoggedEvidence};
+use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::timers::Timer;
 use crate::view::access::{self, Access};
@@ -104,22 +104,22 @@ impl Core for Membership {
                 }
             }
             Input::Message { from, message } => self.on_message(from, message),
-            Input::Heard { peer } => self.on_frame(peer),
+            Input::FrameReceived { peer } => self.on_frame(peer),
             Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
             Input::Route { peer, route } => self.nat.on_route(cx, view, peer, route, self.dialer.running()),
-            Input::Moved => {
-                self.detector.discard_evidence(cx, &Evidence::Offline);
+            Input::NetworkChanged => {
+                self.detector.discard_evidence(cx, &Evidence::LocalOutage);
                 self.nat.reset();
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
-            Input::Meet { peer, addresses } => {
+            Input::Rendezvous { peer, addresses } => {
                 self.dialer.add_seed(cx, view, peer, addresses);
                 self.dialer.restart(cx, view, self.detector.links(), peer);
             }
-            Input::Wanted { peer } => self.mesh.keep_connected(cx, view, peer),
+            Input::ConnectionNeeded { peer } => self.mesh.keep_connected(cx, view, peer),
             Input::Addresses(addresses) => {
                 if self.local.set_addresses(cx, view, addresses) {
                     self.nat.reset();
@@ -195,7 +195,7 @@ impl Membership {
             Timer::Housekeeping => self.run_housekeeping(),
             Timer::Shutdown => {
                 self.snapshots.flush(cx, view, self.leaves.unstored());
-                cx.output(Output::Departed);
+                cx.output(Output::ShutdownReady);
             }
         }
         self.apply_effects();
@@ -232,7 +232,7 @@ impl Membership {
                 self.local.on_stalled(cx, view, lasted);
                 dialer.reset_backoffs(cx);
             }
-            Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::Offline),
+            Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::LocalOutage),
 
             Effect::BeliefChanged(id) => self.broadcasts.enqueue(id),
             Effect::RecordAccepted { id, is_new } => {
@@ -326,7 +326,7 @@ impl Membership {
         self.mesh.close_excess(cx, view, |peer| self.detector.needs(peer));
     }
 
-    fn on_disconnected(&mut self, peer: NodeId, reason: Lost) {
+    fn on_disconnected(&mut self, peer: NodeId, reason: DisconnectCause) {
         if !self.cx.connections_mut().remove(&peer) {
             return;
         }
@@ -379,9 +379,9 @@ impl Membership {
         match message {
             Message::Ping(ping) => self.on_ping(from, ping),
             Message::Ack(ack) => self.on_ack(from, ack),
-            Message::Verify(request) => self.detector.on_ping_req(cx, view, from, request),
-            Message::Finding(reply) => self.detector.on_ping_req_reply(cx, view, from, reply),
-            Message::News(updates) => self.merge_updates(from, updates),
+            Message::PingReq(request) => self.detector.on_ping_req(cx, view, from, request),
+            Message::PingReqReply(reply) => self.detector.on_ping_req_reply(cx, view, from, reply),
+            Message::Updates(updates) => self.merge_updates(from, updates),
             Message::View(updates) => {
                 let new: Vec<NodeId> =
                     updates.iter().map(Update::id).filter(|id| !view.contains(id)).collect();
@@ -402,9 +402,9 @@ impl Membership {
             Message::Notices(changes) => self.on_access_changes(from, changes),
             Message::Leaving { nonce } => self.leaves.on_leaving(cx, from, nonce),
             Message::LeavingAck { nonce, is_leaving } => self.leaves.on_ack(view, from, nonce, is_leaving),
-            Message::Knock(request) => self.nat.on_hole_punch(cx, view, from, request),
-            Message::Call(query) => self.reach.on_query(cx, view, from, query),
-            Message::Answer(reply) => self.reach.on_reply(cx, view, from, reply),
+            Message::HolePunch(request) => self.nat.on_hole_punch(cx, view, from, request),
+            Message::ReachQuery(query) => self.reach.on_query(cx, view, from, query),
+            Message::ReachReply(reply) => self.reach.on_reply(cx, view, from, reply),
         }
     }
 
@@ -415,23 +415,23 @@ impl Membership {
         }
         let sequence = self.detector.on_ping_sent(&mut self.cx, to);
         let belief = self.view.version(&to).map(|own| Version { state: state.unwrap_or(own.state), ..own });
-        let news = self.piggyback(to, PIGGYBACK_BYTES_MAX);
-        let ping = Ping { sequence, purpose, belief, digest: self.view.digest(), news };
+        let updates = self.piggyback(to, PIGGYBACK_BYTES_MAX);
+        let ping = Ping { sequence, purpose, belief, digest: self.view.digest(), updates };
         self.cx.send(to, Lane::Probe, Message::Ping(ping));
     }
 
     fn on_ping(&mut self, from: NodeId, ping: Ping) {
         let is_outdated = self.on_belief(from, ping.belief);
-        self.merge_updates(from, ping.news);
+        self.merge_updates(from, ping.updates);
         let next_ms = (ping.purpose == Purpose::Observe).then(|| self.detector.next_ping_ms(&self.cx, from));
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         if is_outdated {
-            news.extend(self.local.piggyback_record(&mut self.cx, &self.view, from, PIGGYBACK_BYTES_MAX));
+            updates.extend(self.local.piggyback_record(&mut self.cx, &self.view, from, PIGGYBACK_BYTES_MAX));
         }
-        let budget = PIGGYBACK_BYTES_MAX - news.iter().map(Update::weight).sum::<usize>();
-        news.extend(self.piggyback(from, budget));
+        let budget = PIGGYBACK_BYTES_MAX - updates.iter().map(Update::weight).sum::<usize>();
+        updates.extend(self.piggyback(from, budget));
         let (belief, digest) = (self.view.version(&from), self.view.digest());
-        let ack = Ack { sequence: ping.sequence, next_ms, belief, digest, news };
+        let ack = Ack { sequence: ping.sequence, next_ms, belief, digest, updates };
         self.cx.send(from, Lane::Probe, Message::Ack(ack));
         self.view_sync.on_digest(&mut self.cx, &self.view, from, ping.digest);
     }
@@ -441,7 +441,7 @@ impl Membership {
         if self.on_belief(from, ack.belief) {
             self.local.send_record(&mut self.cx, &self.view, from);
         }
-        self.merge_updates(from, ack.news);
+        self.merge_updates(from, ack.updates);
         self.view_sync.on_digest(&mut self.cx, &self.view, from, ack.digest);
     }
 
@@ -594,7 +594,7 @@ impl Membership {
     }
 
     /// Whether this node dials a member without a request from another protocol.
-    pub fn is_dialled(&self, peer: &NodeId) -> bool {
+    pub fn should_dial(&self, peer: &NodeId) -> bool {
         self.view.should_dial(peer)
     }
 
@@ -614,7 +614,7 @@ impl Membership {
     }
 
     /// Recent evidence for and against a member, oldest first.
-    pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &Noted> {
+    pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
         self.cx.evidence().of(id)
     }
 
@@ -652,7 +652,7 @@ impl Membership {
     }
 
     /// The former members that are out only because their grants have expired by this node's clock.
-    pub fn ended_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn expired_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.view.former().filter(|record| self.view.access().has_expired(record.grant())).map(|r| r.id())
     }
 

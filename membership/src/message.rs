@@ -21,11 +21,11 @@ pub enum Message {
     /// Answers a ping. Probe lane.
     Ack(Ack),
     /// Asks the receiver to ping the subject over its own path. Probe lane.
-    Verify(Verify),
+    PingReq(PingReq),
     /// The result of a verification. Probe lane.
-    Finding(Finding),
+    PingReqReply(PingReqReply),
     /// News. Gossip lane when pushed, bulk lane when requested.
-    News(Vec<Update>),
+    Updates(Vec<Update>),
     /// Requests updates about these members. Gossip lane.
     Want(Vec<NodeId>),
     /// The first frame on a connection: the sender's record and view digest. Bulk lane.
@@ -37,13 +37,13 @@ pub enum Message {
     /// A section of the whole view, for a newcomer; the receiver doesn't gossip it. Bulk lane.
     View(Vec<Update>),
     /// A reach call, flooded to all members. Bulk lane.
-    Call(Call),
+    ReachQuery(ReachQuery),
     /// One member's answer to a reach call, on its way back to the caller. Bulk lane.
-    Answer(Answer),
+    ReachReply(ReachReply),
     /// Notices of the roll. Gossip lane while they are new, bulk lane to a newly connected peer.
     Notices(Vec<Arc<Notice>>),
     /// Asks a member to dial the sender. Probe lane.
-    Knock(Knock),
+    HolePunch(HolePunch),
     /// The [`Message::View`] frames before this one had all members. Bulk lane.
     ViewEnd,
     /// The sender is about to leave, and asks whether the receiver is too. Bulk lane.
@@ -62,7 +62,7 @@ pub enum Message {
 
 /// A request for a dial. It has no addresses: only those of a signed record are dialled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Knock {
+pub struct HolePunch {
     /// The member that is dialling.
     pub from: NodeId,
     /// The member that should dial it too.
@@ -90,7 +90,7 @@ pub struct Ping {
     /// Digest of the sender's view and roll.
     pub digest: Digest,
     /// Piggybacked news.
-    pub news: Vec<Update>,
+    pub updates: Vec<Update>,
 }
 
 /// The answer to a ping.
@@ -105,12 +105,12 @@ pub struct Ack {
     /// Digest of the sender's view and roll.
     pub digest: Digest,
     /// Piggybacked news.
-    pub news: Vec<Update>,
+    pub updates: Vec<Update>,
 }
 
 /// A request to ping a third member.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Verify {
+pub struct PingReq {
     /// The member to ping.
     pub subject: NodeId,
     /// Repeated in the finding; random for each round of an investigation.
@@ -119,21 +119,21 @@ pub struct Verify {
 
 /// A verifier's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Finding {
+pub struct PingReqReply {
     /// The member that was pinged.
     pub subject: NodeId,
     /// Nonce of the request.
     pub nonce: u64,
     /// The result.
-    pub found: Found,
+    pub result: ProbeResult,
 }
 
 /// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Found {
+pub enum ProbeResult {
     /// The subject answered.
-    Life,
+    Alive,
     /// No answer within the verifier's time-out.
     Silent,
     /// The subject's host refused the connection. A dead process causes this, a stalled one doesn't.
@@ -146,7 +146,7 @@ pub enum Update {
     /// A member's signed record.
     Record(Arc<Record>),
     /// A reference to a record that the receiver may have; if not, it requests it.
-    Brief(Brief),
+    Version(MemberVersion),
     /// An accusation of a member.
     Claim(Claim),
     /// The signed record of a member that the sender doesn't know to be alive. It proves membership, and is no sign of life.
@@ -155,7 +155,7 @@ pub enum Update {
 
 /// A belief about a member, without its proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Brief {
+pub struct MemberVersion {
     /// The member.
     pub id: NodeId,
     /// The belief.
@@ -234,55 +234,55 @@ pub struct Parts {
     /// The parts.
     pub parts: Vec<u16>,
     /// All members in them that the sender knows.
-    pub members: Vec<Brief>,
+    pub members: Vec<MemberVersion>,
 }
 
 /// A reach call, addressed to all members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Call {
+pub struct ReachQuery {
     /// The member that called.
-    pub caller: NodeId,
+    pub origin: NodeId,
     /// Distinguishes calls of one caller.
     pub number: u64,
 }
 
 /// An answer to a reach call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ReachReply {
     /// The caller.
-    pub caller: NodeId,
+    pub origin: NodeId,
     /// The number of the call.
     pub number: u64,
     /// The answer.
-    pub report: Report,
+    pub report: ReachReport,
 }
 
 /// The members that one member hears.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Report {
+pub struct ReachReport {
     /// Its author.
     pub by: NodeId,
     /// Number of members that it hears.
     pub heard: u32,
     /// Members that it should hear but doesn't.
-    pub unheard: Vec<Unheard>,
+    pub unreachable: Vec<UnreachablePeer>,
     /// Number of further such members that didn't fit, not counting those that are down.
     pub more: u32,
 }
 
 /// A member that another member doesn't hear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unheard {
+pub struct UnreachablePeer {
     /// The member.
     pub id: NodeId,
     /// The cause.
-    pub why: Hindrance,
+    pub why: UnreachableReason,
 }
 
 /// Why one member doesn't hear another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Hindrance {
+pub enum UnreachableReason {
     /// Connected, but no frame arrives, not even after pings.
     Silent,
     /// Dialling failed.
@@ -299,7 +299,7 @@ impl Update {
     pub fn id(&self) -> NodeId {
         match self {
             Update::Record(record) | Update::Offline(record) => record.id(),
-            Update::Brief(brief) => brief.id,
+            Update::Version(brief) => brief.id,
             Update::Claim(claim) => claim.id,
         }
     }
@@ -308,7 +308,7 @@ impl Update {
     pub fn version(&self) -> Version {
         match self {
             Update::Record(record) | Update::Offline(record) => record.version(),
-            Update::Brief(brief) => brief.version,
+            Update::Version(brief) => brief.version,
             Update::Claim(claim) => claim.version(),
         }
     }
@@ -317,14 +317,14 @@ impl Update {
     pub fn weight(&self) -> usize {
         match self {
             Update::Record(record) | Update::Offline(record) => 1 + record.weight(),
-            Update::Brief(_) => 1 + BRIEF_BYTES,
-            Update::Claim(_) => 1 + BRIEF_BYTES + 32 + 3,
+            Update::Version(_) => 1 + VERSION_BYTES,
+            Update::Claim(_) => 1 + VERSION_BYTES + 32 + 3,
         }
     }
 }
 
 /// Maximum size of a brief: an id, two numbers, a state.
-pub(crate) const BRIEF_BYTES: usize = 32 + 9 + 9 + 1;
+pub(crate) const VERSION_BYTES: usize = 32 + 9 + 9 + 1;
 /// Maximum size of a ping or an ack without news.
 const PROBE_HEAD_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
 /// Maximum size of the updates on a ping or an ack.
@@ -339,61 +339,61 @@ impl Message {
         match self {
             Message::Ping(_) => 0,
             Message::Ack(_) => 1,
-            Message::News(_) => 2,
+            Message::Updates(_) => 2,
             Message::Want(_) => 3,
             Message::Hello(_) => 4,
             Message::Summary(_) => 5,
             Message::Parts(_) => 6,
             Message::View(_) => 7,
-            Message::Call(_) => 8,
-            Message::Answer(_) => 9,
+            Message::ReachQuery(_) => 8,
+            Message::ReachReply(_) => 9,
             Message::Notices(_) => 10,
             Message::ViewEnd => 11,
             Message::Leaving { .. } => 12,
             Message::LeavingAck { .. } => 13,
-            Message::Verify(verify) => 64 + subject(&verify.subject),
-            Message::Finding(finding) => 128 + subject(&finding.subject),
-            Message::Knock(knock) => 192 + (subject(&knock.from) ^ subject(&knock.to)),
+            Message::PingReq(verify) => 64 + subject(&verify.subject),
+            Message::PingReqReply(finding) => 128 + subject(&finding.subject),
+            Message::HolePunch(knock) => 192 + (subject(&knock.from) ^ subject(&knock.to)),
         }
     }
 
     /// Upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
-        let news = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
+        let updates = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
         match self {
-            Message::Ping(ping) => PROBE_HEAD_BYTES + news(&ping.news),
-            Message::Ack(ack) => PROBE_HEAD_BYTES + news(&ack.news),
-            Message::Verify(_) => 1 + 32 + 9,
-            Message::Finding(_) => 1 + 32 + 9 + 1,
-            Message::News(updates) | Message::View(updates) => 4 + news(updates),
+            Message::Ping(ping) => PROBE_HEAD_BYTES + updates(&ping.updates),
+            Message::Ack(ack) => PROBE_HEAD_BYTES + updates(&ack.updates),
+            Message::PingReq(_) => 1 + 32 + 9,
+            Message::PingReqReply(_) => 1 + 32 + 9 + 1,
+            Message::Updates(updates) | Message::View(updates) => 4 + updates(updates),
             Message::Want(ids) => 4 + 32 * ids.len(),
             Message::Hello(hello) => 1 + 2 * 19 + 1 + hello.record.weight(),
             Message::Summary(summary) => 6 + 19 + 9 * summary.parts.len(),
             Message::Notices(notices) => 4 + notices.iter().map(|notice| notice.weight()).sum::<usize>(),
-            Message::Call(_) => 1 + 32 + 9,
+            Message::ReachQuery(_) => 1 + 32 + 9,
             Message::ViewEnd | Message::Leaving { .. } | Message::LeavingAck { .. } => 1 + 9 + 1,
-            Message::Knock(_) => 1 + 32 + 32,
-            Message::Answer(answer) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * answer.report.unheard.len() + 5,
-            Message::Parts(parts) => 10 + 3 * parts.parts.len() + BRIEF_BYTES * parts.members.len(),
+            Message::HolePunch(_) => 1 + 32 + 32,
+            Message::ReachReply(answer) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * answer.report.unreachable.len() + 5,
+            Message::Parts(parts) => 10 + 3 * parts.parts.len() + VERSION_BYTES * parts.members.len(),
         }
     }
 
     /// Whether its lists are within the limits of a frame.
     pub(crate) fn is_within_bounds(&self) -> bool {
         match self {
-            Message::Ping(Ping { news, .. })
-            | Message::Ack(Ack { news, .. })
-            | Message::News(news)
-            | Message::View(news) => news.len() <= UPDATES_PER_FRAME_MAX,
-            Message::Verify(_)
-            | Message::Finding(_)
+            Message::Ping(Ping { updates, .. })
+            | Message::Ack(Ack { updates, .. })
+            | Message::Updates(updates)
+            | Message::View(updates) => updates.len() <= UPDATES_PER_FRAME_MAX,
+            Message::PingReq(_)
+            | Message::PingReqReply(_)
             | Message::Hello(_)
-            | Message::Call(_)
+            | Message::ReachQuery(_)
             | Message::ViewEnd
             | Message::Leaving { .. }
             | Message::LeavingAck { .. }
-            | Message::Knock(_) => true,
-            Message::Answer(answer) => answer.report.unheard.len() <= UNHEARD_MAX,
+            | Message::HolePunch(_) => true,
+            Message::ReachReply(answer) => answer.report.unreachable.len() <= UNHEARD_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
             Message::Notices(notices) => notices.len() <= NOTICES_PER_FRAME_MAX,
             Message::Summary(s) => s.bits <= PARTS_BITS_MAX && s.parts.len() == 1 << s.bits,

@@ -19,13 +19,13 @@ pub enum Event {
         /// The lane.
         lane: Lane,
         /// The reason.
-        why: FrameFault,
+        why: FrameError,
     },
 }
 
 /// Why a frame was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FrameFault {
+pub enum FrameError {
     /// It can't be decoded.
     #[error(transparent)]
     Wire(#[from] WireError),

@@ -5,7 +5,7 @@ use crate::leave::{LeaveError, Left};
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, Notice, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
-use chinwag_membership::{Lost, StoredMembers};
+use chinwag_membership::{DisconnectCause, StoredMembers};
 use std::sync::Arc;
 
 pub use chinwag_membership::Identity;
@@ -72,7 +72,7 @@ pub enum Input {
         /// The peer.
         peer: NodeId,
         /// The cause.
-        reason: Lost,
+        reason: DisconnectCause,
     },
     /// A frame could not be queued for a peer.
     SendRefused {
@@ -212,7 +212,7 @@ pub enum Output {
         members: Arc<StoredMembers>,
     },
     /// These notices are new. The roll has changed, and with it the peers that may connect.
-    Enrol(Vec<Arc<Notice>>),
+    AccessChanged(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {
         /// The request id.
@@ -223,7 +223,7 @@ pub enum Output {
     /// An event, for logs and metrics.
     Event(Event),
     /// The goodbyes are sent: flush the lanes, then the process may exit.
-    Departed,
+    ShutdownReady,
 }
 
 /// The answer to a client's request.

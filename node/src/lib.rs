@@ -22,7 +22,7 @@ mod node;
 mod pending_reads;
 pub mod wire;
 
-pub use event::{Event, FrameFault};
+pub use event::{Event, FrameError};
 pub use io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 pub use leave::{LeaveError, Left, SoleCopies};
 pub use node::Node;

@@ -116,7 +116,7 @@ impl MemberFeed {
     fn convert(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
         let is_unheard = member.unverified && member.heard.is_none();
         let [alive, is_owner] = [self.gossip_grace, self.dht_grace]
-            .map(|grace| member.state.is_present() || grace.is_some() && is_unheard);
+            .map(|grace| member.state.is_online() || grace.is_some() && is_unheard);
         let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
         let Member { id: node, rtt, generation, role, .. } = member;
         let owner = chinwag_dht::Member { node, alive: is_owner, suspect, role, rtt };
@@ -134,5 +134,5 @@ pub(crate) fn pass_access(now: Moment, membership: &Membership, gossip: &mut Gos
 
 /// Gossip must know that a guest has expired before it learns that the guest is removed.
 fn pass_expired_guests(now: Moment, membership: &Membership, gossip: &mut Gossip) {
-    gossip.handle(now, chinwag_gossip::Input::EndedGuests(membership.ended_guests().collect()));
+    gossip.handle(now, chinwag_gossip::Input::EndedGuests(membership.expired_guests().collect()));
 }

@@ -1,7 +1,7 @@
 //! The composition: passes inputs to the cores, and information between them.
 
 use crate::admitted::AdmittedPeers;
-use crate::event::{Event, FrameFault};
+use crate::event::{Event, FrameError};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::member_feed::{MemberFeed, pass_access};
@@ -314,10 +314,10 @@ impl Node {
     }
 
     fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
-        let frame = wire::decode(lane, bytes).map_err(FrameFault::from);
+        let frame = wire::decode(lane, bytes).map_err(FrameError::from);
         let checked = frame.and_then(|frame| match &frame {
-            frame if !frame.may_travel_on(lane) => Err(FrameFault::Lane),
-            frame if !frame.is_genuine(&self.verifier, self.overlay) => Err(FrameFault::Signature),
+            frame if !frame.is_allowed_on(lane) => Err(FrameError::Lane),
+            frame if !frame.is_genuine(&self.verifier, self.overlay) => Err(FrameError::Signature),
             _ => Ok(frame),
         });
         match checked {
@@ -326,7 +326,7 @@ impl Node {
             }
             Ok(Frame::Gossip(_) | Frame::Dht(_)) if self.admitted.is_excluded(&from) => {}
             Ok(Frame::Gossip(message)) => {
-                self.membership.handle(now, chinwag_membership::Input::Heard { peer: from });
+                self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 match self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
                     Some(peer) if matches!(message, Message::Compare { .. }) => peer.compare = Some(message),
                     Some(_) => {}
@@ -334,7 +334,7 @@ impl Node {
                 }
             }
             Ok(Frame::Dht(message)) => {
-                self.membership.handle(now, chinwag_membership::Input::Heard { peer: from });
+                self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 self.dht.handle(now, chinwag_dht::Input::Message { from, message });
             }
             Err(why) => {
@@ -354,7 +354,7 @@ impl Node {
             let mut is_idle = true;
             while let Some(output) = self.membership.poll_output() {
                 is_idle = false;
-                let has_access_changed = matches!(output, chinwag_membership::Output::Enrol(_));
+                let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged(_));
                 self.membership_output(output);
                 if has_access_changed {
                     pass_access(now, &self.membership, &mut self.gossip, &mut self.dht);
@@ -385,8 +385,8 @@ impl Node {
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
             From::Store { serial, members } => Output::Store { serial, members },
-            From::Enrol(notices) => Output::Enrol(notices),
-            From::Departed => Output::Departed,
+            From::AccessChanged(notices) => Output::AccessChanged(notices),
+            From::ShutdownReady => Output::ShutdownReady,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
             From::Event(event) => Output::Event(Event::Membership(event)),
         });
@@ -418,7 +418,7 @@ impl Node {
         }
         self.outputs.push_back(match output {
             From::Connect { peer } => {
-                return self.membership.handle(now, chinwag_membership::Input::Wanted { peer });
+                return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
             From::Send { to, message } => send(to, Lane::Bulk, &Frame::Dht(message)),
             From::Persist { batch, changes } => Output::PersistRecords { batch, changes },

@@ -1,7 +1,7 @@
 //! Complete nodes in virtual time: a frame queue, a disk that answers at once, no sockets.
 
 use crate::wire::{self, WireError};
-use crate::{Config, Event, FrameFault, Identity, Input, Node, Output, Recovered, Reply};
+use crate::{Config, Event, FrameError, Identity, Input, Node, Output, Recovered, Reply};
 use chinwag_base::codec::DecodeError;
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::limits::WAITS_MAX;
@@ -15,7 +15,7 @@ use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
 use chinwag_membership::Input as Membership;
-use chinwag_membership::{Lost, State};
+use chinwag_membership::{DisconnectCause, State};
 use chinwag_world::{Due, Hosts, World as _};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -153,8 +153,8 @@ impl World {
     fn disconnect(&mut self, a: NodeId, b: NodeId) {
         if self.links.remove(&(a, b)) {
             self.links.remove(&(b, a));
-            self.give(a, Input::Disconnected { peer: b, reason: Lost::Local });
-            self.give(b, Input::Disconnected { peer: a, reason: Lost::Closed });
+            self.give(a, Input::Disconnected { peer: b, reason: DisconnectCause::Local });
+            self.give(b, Input::Disconnected { peer: a, reason: DisconnectCause::Closed });
         }
     }
 
@@ -372,7 +372,7 @@ fn a_forged_bundle_is_the_fault_of_its_sender() {
     ];
     world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     forged.into_iter().for_each(|bundle| world.send(a, b, bundle));
-    let is_blamed = |event: &Event| matches!(event, Event::FrameRefused { from, why: FrameFault::Signature, .. } if *from == b);
+    let is_blamed = |event: &Event| matches!(event, Event::FrameRefused { from, why: FrameError::Signature, .. } if *from == b);
     assert_eq!(world.events.iter().filter(|(_, event)| is_blamed(event)).count(), 4);
     assert!(world.node(a).gossip().replica().clock().is_empty());
     world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: genuine });
@@ -405,7 +405,7 @@ fn a_readers_writes_are_refused() {
 /// The version byte and the frame's tag must fit besides the longest ping and ack.
 #[test]
 fn the_longest_probe_frames_fit_their_lane() {
-    use chinwag_membership::{Ack, Brief, Message, Ping, Purpose, Update, Version};
+    use chinwag_membership::{Ack, MemberVersion, Message, Ping, Purpose, Update, Version};
     let version = Version {
         generation: Generation::new(u64::MAX),
         incarnation: chinwag_base::Incarnation::new(u64::MAX),
@@ -416,10 +416,10 @@ fn the_longest_probe_frames_fit_their_lane() {
     let max = Lane::Probe.frame_bytes_max();
     let mut longest = 0;
     for count in 0..30 {
-        let news = vec![Update::Brief(Brief { id, version }); count];
+        let updates = vec![Update::Version(MemberVersion { id, version }); count];
         let (sequence, belief) = (u64::MAX, Some(version));
-        let ping = Ping { sequence, purpose: Purpose::Check, belief, digest, news: news.clone() };
-        let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, news };
+        let ping = Ping { sequence, purpose: Purpose::Check, belief, digest, updates: updates.clone() };
+        let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {
             if message.weight() <= max {
                 // However full the frame is, the reserved head has room for the envelope.
@@ -583,10 +583,10 @@ fn undecodable_frames_are_reported_and_close_the_connection() {
         .iter()
         .filter_map(|(_, e)| if let Event::FrameRefused { why, .. } = e { Some(why.clone()) } else { None })
         .collect();
-    assert_eq!(faults[0], FrameFault::Lane);
-    assert_eq!(faults[1], FrameFault::Wire(WireError::Empty));
-    assert_eq!(faults[2], FrameFault::Wire(WireError::Version(7)));
-    assert!(matches!(faults[3], FrameFault::Wire(WireError::Decode(DecodeError::Malformed(_)))));
+    assert_eq!(faults[0], FrameError::Lane);
+    assert_eq!(faults[1], FrameError::Wire(WireError::Empty));
+    assert_eq!(faults[2], FrameError::Wire(WireError::Version(7)));
+    assert!(matches!(faults[3], FrameError::Wire(WireError::Decode(DecodeError::Malformed(_)))));
     assert!(world.closed.is_empty());
     for _ in 4..BAD_FRAMES_MAX {
         world.give(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![0] });

@@ -105,10 +105,12 @@ impl Frame {
     }
 
     /// Whether this kind of frame is allowed on `lane`.
-    pub fn may_travel_on(&self, lane: Lane) -> bool {
-        use chinwag_membership::Message::{Ack, Finding, Knock, Ping, Verify};
+    pub fn is_allowed_on(&self, lane: Lane) -> bool {
+        use chinwag_membership::Message::{Ack, HolePunch, Ping, PingReq, PingReqReply};
         match self {
-            Frame::Membership(Ping(_) | Ack(_) | Verify(_) | Finding(_) | Knock(_)) => lane == Lane::Probe,
+            Frame::Membership(Ping(_) | Ack(_) | PingReq(_) | PingReqReply(_) | HolePunch(_)) => {
+                lane == Lane::Probe
+            }
             Frame::Membership(_) => lane != Lane::Probe,
             Frame::Gossip(message) => lane == message.lane(),
             Frame::Dht(_) => lane == Lane::Bulk,

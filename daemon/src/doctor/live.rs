@@ -57,7 +57,7 @@ pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
             name: reporter.name(&m.id),
             is_down: m.state == membership::State::Down,
             is_stopped: m.state == membership::State::Stopped,
-            health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present()),
+            health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online()),
             addresses: m.addresses,
         });
         (

@@ -91,12 +91,12 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
             continue;
         }
         // These two metrics also exist for an offline member, so that an alert can name it.
-        up.get_or_create(&label).set(f64::from(u8::from(member.state.is_present())));
+        up.get_or_create(&label).set(f64::from(u8::from(member.state.is_online())));
         if let Some(heard) = member.heard {
             silence.get_or_create(&label).set(heard.as_secs_f64());
         }
         // In a large overlay, each node monitors only some members.
-        if !member.observed || !member.state.is_present() {
+        if !member.observed || !member.state.is_online() {
             continue;
         }
         phi.get_or_create(&label).set(member.phi);

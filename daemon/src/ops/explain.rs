@@ -6,7 +6,7 @@ use crate::engine::State;
 use crate::events::Reporter;
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member};
 use chinwag_base::{Moment, address};
-use chinwag_membership::{DialFailure, Evidence, Found, Noted};
+use chinwag_membership::{DialFailure, Evidence, LoggedEvidence, ProbeResult};
 use chinwag_node::Node;
 
 /// Returns the state of the member `name`, and the evidence for it.
@@ -42,12 +42,12 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     Explanation { phi_down: membership.phi_down(), problems, evidence, member }
 }
 
-fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> EvidenceEntry {
+fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -> EvidenceEntry {
     let ago = |moment: Moment| now.since(moment).as_millis() as u64;
     let what = match &entry.evidence {
-        Evidence::Unanswered { rto } => EvidenceKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
-        Evidence::Broken => EvidenceKind::Broken,
-        Evidence::NotReached(why) => EvidenceKind::NotReached {
+        Evidence::PingTimeout { rto } => EvidenceKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
+        Evidence::ConnectionLost => EvidenceKind::Broken,
+        Evidence::DialFailed(why) => EvidenceKind::NotReached {
             why: match why {
                 DialFailure::Refused => "refused",
                 DialFailure::TimedOut => "timed_out",
@@ -56,28 +56,30 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &Noted) -> Evidenc
             }
             .to_owned(),
         },
-        Evidence::Asked(ids) => {
+        Evidence::IndirectProbesSent(ids) => {
             EvidenceKind::ProbeRequested { members: ids.iter().map(|id| reporter.name(id)).collect() }
         }
-        Evidence::Found { by, found } => EvidenceKind::ProbeResult {
+        Evidence::IndirectProbeResult { by, result: found } => EvidenceKind::ProbeResult {
             by: reporter.name(by),
             found: match found {
-                Found::Life => "alive",
-                Found::Silent => "silent",
-                Found::Refused => "refused",
+                ProbeResult::Alive => "alive",
+                ProbeResult::Silent => "silent",
+                ProbeResult::Refused => "refused",
             }
             .to_owned(),
         },
-        Evidence::Told { by, phi } => EvidenceKind::ReportedDown { by: reporter.name(by), phi: *phi },
+        Evidence::DownClaimed { by, phi } => EvidenceKind::ReportedDown { by: reporter.name(by), phi: *phi },
         Evidence::Accused { state: of, by, phi } => {
             EvidenceKind::Accused { state: member_state(*of), by: reporter.name(by), phi: *phi }
         }
-        Evidence::GivenUp { silent } => EvidenceKind::SilenceTimeout { silent_ms: silent.as_millis() as u64 },
-        Evidence::Voided => EvidenceKind::LocalStall,
-        Evidence::Offline => EvidenceKind::Offline,
-        Evidence::Answered => EvidenceKind::Answered,
+        Evidence::SilenceTimeout { silent } => {
+            EvidenceKind::SilenceTimeout { silent_ms: silent.as_millis() as u64 }
+        }
+        Evidence::LocalStall => EvidenceKind::LocalStall,
+        Evidence::LocalOutage => EvidenceKind::Offline,
+        Evidence::FrameReceived => EvidenceKind::Answered,
         Evidence::Alive(incarnation) => EvidenceKind::Alive { incarnation: incarnation.get() },
-        Evidence::Vouched => EvidenceKind::ReportedAlive,
+        Evidence::ConfirmedByPeer => EvidenceKind::ReportedAlive,
         Evidence::Stopped => EvidenceKind::Stopped,
     };
     EvidenceEntry { first_ms: ago(entry.first), last_ms: ago(entry.last), times: entry.times, what }

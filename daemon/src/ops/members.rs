@@ -104,7 +104,7 @@ pub(super) fn describe(
     mut m: membership::Member,
 ) -> Member {
     let is_self = m.id == node.membership().me();
-    let observed = !is_self && m.observed && m.state.is_present();
+    let observed = !is_self && m.observed && m.state.is_online();
     let peer = peers.get(&m.id);
     if !is_self {
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
@@ -113,12 +113,12 @@ pub(super) fn describe(
         // Its private network isn't ours, even if both use the same addresses.
         m.addresses.sort_by_key(|address| !address.is_public());
     }
-    let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_present());
+    let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
     // If the member is known only from the members file, a connected peer would have reported it alive by now.
     let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),
-        Some(Route::Near | Route::Internet) => (Some(Via::Direct), None),
+        Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
         Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
     };
     Member {

@@ -5,7 +5,7 @@ use crate::engine::{EngineError, State};
 use crate::events::Reporter;
 use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
 use chinwag_base::{Moment, NodeId};
-use chinwag_membership::{self as membership, Report};
+use chinwag_membership::{self as membership, ReachReport};
 use chinwag_node::{Node, Reply};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use std::time::Duration;
 pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     let engine = state.member_engine().await?;
     let input = |request| membership::Input::Reach { request };
-    let Reply::Membership(membership::Reply::Reached(reached)) = engine.call(input).await? else {
-        unreachable!("`Reach` is answered by `Reached`")
+    let Reply::Membership(membership::Reply::Reach(reached)) = engine.call(input).await? else {
+        unreachable!("`Reach` is answered by `Reply::Reach`")
     };
     let reached = reached.ok_or(EngineError::Busy)?;
     let with_names = move |node: &Node, reporter: &Reporter, now: Moment| {
@@ -36,7 +36,7 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
         }
         let is_participant = |id: &NodeId| answered.contains(id) || reached.asked.contains(id);
         let answers = reached.reports.into_iter().map(|(mut report, after)| {
-            report.unheard.retain(|unreachable| is_participant(&unreachable.id));
+            report.unreachable.retain(|unreachable| is_participant(&unreachable.id));
             to_answer(reporter, report, after)
         });
         let mut answers: Vec<ReachAnswer> = answers.collect();
@@ -46,14 +46,14 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     Ok(engine.query(with_names).await?)
 }
 
-fn to_answer(reporter: &Reporter, report: Report, after: Duration) -> ReachAnswer {
-    let unreachable = report.unheard.into_iter().map(|unreachable| UnreachableMember {
+fn to_answer(reporter: &Reporter, report: ReachReport, after: Duration) -> ReachAnswer {
+    let unreachable = report.unreachable.into_iter().map(|unreachable| UnreachableMember {
         name: reporter.name(&unreachable.id),
         id: unreachable.id,
         why: match unreachable.why {
-            membership::Hindrance::Silent => ReachFailure::Silent,
-            membership::Hindrance::Unconnected => ReachFailure::Unconnected,
-            membership::Hindrance::Down => ReachFailure::Down,
+            membership::UnreachableReason::Silent => ReachFailure::Silent,
+            membership::UnreachableReason::Unconnected => ReachFailure::Unconnected,
+            membership::UnreachableReason::Down => ReachFailure::Down,
         },
     });
     ReachAnswer {

@@ -121,7 +121,7 @@ impl NodeStats {
                 membership::State::Stopped => members.stopped += 1,
             }
             in_sync.of += 1;
-            if member.id == me || !member.state.is_present() {
+            if member.id == me || !member.state.is_online() {
                 continue;
             }
             if member.overdue {

@@ -87,7 +87,7 @@ impl Rendezvous {
                 let search =
                     searches.entry(peer).or_insert(Search { name, last_lookup: now, ..Search::default() });
                 if let Some(addresses) = search.found.clone() {
-                    let _ = self.engine.send(Command::Input(Input::Meet { peer, addresses }.into()));
+                    let _ = self.engine.send(Command::Input(Input::Rendezvous { peer, addresses }.into()));
                 }
             }
             let mut due: Vec<_> = searches.iter_mut().filter(|(_, search)| search.due() <= now).collect();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
     /// Direct, within one machine, LAN or VPN.
-    Near,
+    Local,
     /// Direct, to a public address.
     Internet,
     /// Through this member.
@@ -24,7 +24,7 @@ pub(crate) struct Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     open: BTreeMap<NodeId, Connection>,
-    /// All routes but [`Route::Near`], so this is empty on one LAN. A route outlives its connection, because the next
+    /// All routes but [`Route::Local`], so this is empty on one LAN. A route outlives its connection, because the next
     /// one is likely to be the same.
     routes: BTreeMap<NodeId, Route>,
 }
@@ -41,7 +41,7 @@ impl Connections {
 
     pub(super) fn set_route(&mut self, peer: NodeId, route: Route) {
         match route {
-            Route::Near => self.routes.remove(&peer),
+            Route::Local => self.routes.remove(&peer),
             Route::Internet | Route::Relay(_) => self.routes.insert(peer, route),
         };
     }
@@ -84,14 +84,14 @@ impl Connections {
 
     /// The route of the open or the last connection to a peer.
     pub(super) fn last_route(&self, peer: &NodeId) -> Route {
-        self.routes.get(peer).copied().unwrap_or(Route::Near)
+        self.routes.get(peer).copied().unwrap_or(Route::Local)
     }
 
     /// The relay of the open or the last connection to a peer.
     pub(crate) fn last_relay(&self, peer: &NodeId) -> Option<NodeId> {
         match self.last_route(peer) {
             Route::Relay(relay) => Some(relay),
-            Route::Near | Route::Internet => None,
+            Route::Local | Route::Internet => None,
         }
     }
 

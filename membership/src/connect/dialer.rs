@@ -262,7 +262,7 @@ fn is_hairpin(cx: &Context, view: &View, links: &Links, peer: &NodeId, address: 
     let has_private = |entry: &Entry| entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
     address.is_public()
         && view.own_addresses().iter().any(|own| own.socket.ip() == address.socket.ip())
-        && cx.connections().last_route(peer) == Route::Near
+        && cx.connections().last_route(peer) == Route::Local
         && links.last_heard(peer).is_some()
         && view.get(peer).is_some_and(|entry| entry.is_online() && has_private(entry))
 }

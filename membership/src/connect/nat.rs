@@ -16,7 +16,7 @@ use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
 use crate::io::Output;
-use crate::message::{Knock, Message};
+use crate::message::{HolePunch, Message};
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::{Address, Lane, Moment, NodeId};
@@ -123,7 +123,7 @@ impl NatTraversal {
         cx.connections_mut().set_route(peer, route);
         match route {
             Route::Relay(_) => self.traversal(peer).failing_since = None,
-            Route::Near | Route::Internet => drop(self.peers.remove(&peer)),
+            Route::Local | Route::Internet => drop(self.peers.remove(&peer)),
         }
     }
 
@@ -226,19 +226,25 @@ impl NatTraversal {
         // Only a passing fault keeps a publicly reachable peer relayed, so its intervals stay short.
         let last = if view.is_publicly_reachable(&peer) { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         traversal.punches = (traversal.punches + 1).min(last);
-        let request = Knock { from: cx.me(), to: peer };
-        through.iter().for_each(|member| cx.send(*member, Lane::Probe, Message::Knock(request)));
-        cx.event(Event::Knocked { peer });
+        let request = HolePunch { from: cx.me(), to: peer };
+        through.iter().for_each(|member| cx.send(*member, Lane::Probe, Message::HolePunch(request)));
+        cx.event(Event::HolePunchRequested { peer });
         cx.effect(Effect::Dial(peer));
     }
 
     /// Dials the author of a hole-punch request to this node, and forwards a request to another member.
-    pub(crate) fn on_hole_punch(&mut self, cx: &mut Context, view: &View, sender: NodeId, request: Knock) {
-        let Knock { from, to } = request;
+    pub(crate) fn on_hole_punch(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        sender: NodeId,
+        request: HolePunch,
+    ) {
+        let HolePunch { from, to } = request;
         if to != cx.me() {
             // Only the first hop forwards it.
             if sender == from {
-                cx.send(to, Lane::Probe, Message::Knock(request));
+                cx.send(to, Lane::Probe, Message::HolePunch(request));
             }
             return;
         }

@@ -13,8 +13,10 @@
 //! alter a report, because it isn't signed.
 
 use crate::context::{Context, Effect};
-use crate::io::{Output, Reached, Reply};
-use crate::message::{Answer, Call, Hindrance, Message, Purpose, Report, Unheard};
+use crate::io::{Output, ReachResult, Reply};
+use crate::message::{
+    Message, Purpose, ReachQuery, ReachReply, ReachReport, UnreachablePeer, UnreachableReason,
+};
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::limits::{CALLS_MAX, CALLS_OF_ONE_MAX, CALLS_REMEMBERED_MAX, UNHEARD_MAX};
@@ -40,7 +42,7 @@ pub(crate) struct ReachQueries(Vec<TrackedQuery>);
 
 #[derive(Debug)]
 struct TrackedQuery {
-    query: Call,
+    query: ReachQuery,
     started: Moment,
     next_ping: Moment,
     /// The peers from which it arrived, in order. Empty for our own query.
@@ -50,7 +52,7 @@ struct TrackedQuery {
     /// Expected peers not heard yet. Empty once reported.
     silent: BTreeSet<NodeId>,
     /// Our report, once sent.
-    report: Option<Report>,
+    report: Option<ReachReport>,
     /// Authors whose reports were forwarded.
     forwarded: BTreeSet<NodeId>,
     own: Option<OwnQuery>,
@@ -61,7 +63,7 @@ struct TrackedQuery {
 struct OwnQuery {
     request: RequestId,
     asked: BTreeSet<NodeId>,
-    reports: BTreeMap<NodeId, (Report, Duration)>,
+    reports: BTreeMap<NodeId, (ReachReport, Duration)>,
 }
 
 impl TrackedQuery {
@@ -70,31 +72,33 @@ impl TrackedQuery {
         if self.report.is_some() { end } else { self.next_ping.min(self.started + LISTEN_TIMEOUT) }
     }
 
-    fn take_report(&mut self, cx: &Context, view: &View) -> Report {
+    fn take_report(&mut self, cx: &Context, view: &View) -> ReachReport {
         let silent = std::mem::take(&mut self.silent).into_iter().filter(|id| should_hear(cx, view, id));
-        let why = |id: &NodeId| if cx.is_connected(id) { Hindrance::Silent } else { Hindrance::Unconnected };
-        let silent: Vec<Unheard> = silent.map(|id| Unheard { id, why: why(&id) }).collect();
+        let why = |id: &NodeId| {
+            if cx.is_connected(id) { UnreachableReason::Silent } else { UnreachableReason::Unconnected }
+        };
+        let silent: Vec<UnreachablePeer> = silent.map(|id| UnreachablePeer { id, why: why(&id) }).collect();
         let down = view.iter().filter(|(_, entry)| entry.is_down());
-        let down = down.map(|(id, _)| Unheard { id: *id, why: Hindrance::Down });
+        let down = down.map(|(id, _)| UnreachablePeer { id: *id, why: UnreachableReason::Down });
         let more = u32::try_from(silent.len().saturating_sub(UNHEARD_MAX)).unwrap_or(u32::MAX);
-        let unheard = silent.into_iter().chain(down).take(UNHEARD_MAX).collect();
-        Report { by: cx.me(), heard: self.heard, unheard, more }
+        let unreachable = silent.into_iter().chain(down).take(UNHEARD_MAX).collect();
+        ReachReport { by: cx.me(), heard: self.heard, unreachable, more }
     }
 }
 
 impl ReachQueries {
-    /// Starts a query for a client. Answered by [`Reply::Reached`].
+    /// Starts a query for a client. Answered by [`Reply::Reach`].
     pub(crate) fn start(&mut self, cx: &mut Context, view: &View, request: RequestId) {
         if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= CALLS_OF_ONE_MAX {
-            return cx.output(Output::Reply { request, reply: Reply::Reached(None) });
+            return cx.output(Output::Reply { request, reply: Reply::Reach(None) });
         }
-        let query = Call { caller: cx.me(), number: cx.nonce() };
+        let query = ReachQuery { origin: cx.me(), number: cx.nonce() };
         let own = OwnQuery { request, asked: view.online_peers().collect(), reports: BTreeMap::new() };
         self.track(cx, view, None, query, Some(own));
     }
 
-    pub(crate) fn on_query(&mut self, cx: &mut Context, view: &View, from: NodeId, query: Call) {
-        if query.caller == cx.me() {
+    pub(crate) fn on_query(&mut self, cx: &mut Context, view: &View, from: NodeId, query: ReachQuery) {
+        if query.origin == cx.me() {
             return;
         }
         if let Some(tracked) = self.find(query) {
@@ -104,15 +108,15 @@ impl ReachQueries {
                     send_report(cx, from, query, report);
                 }
             }
-        } else if view.is_online(&query.caller) && !view.has_stopped() && self.has_capacity_for(query.caller)
+        } else if view.is_online(&query.origin) && !view.has_stopped() && self.has_capacity_for(query.origin)
         {
             self.track(cx, view, Some(from), query, None);
         }
     }
 
     /// Collects a report on our own query, and forwards any other towards its origin.
-    pub(crate) fn on_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: Answer) {
-        let (query, author) = (Call { caller: reply.caller, number: reply.number }, reply.report.by);
+    pub(crate) fn on_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: ReachReply) {
+        let (query, author) = (ReachQuery { origin: reply.origin, number: reply.number }, reply.report.by);
         if author == cx.me() || !view.contains(&author) {
             return;
         }
@@ -166,11 +170,11 @@ impl ReachQueries {
         cx: &mut Context,
         view: &View,
         via: Option<NodeId>,
-        query: Call,
+        query: ReachQuery,
         own: Option<OwnQuery>,
     ) {
-        for to in cx.peers().into_iter().filter(|to| Some(*to) != via && *to != query.caller) {
-            cx.send(to, Lane::Bulk, Message::Call(query));
+        for to in cx.peers().into_iter().filter(|to| Some(*to) != via && *to != query.origin) {
+            cx.send(to, Lane::Bulk, Message::ReachQuery(query));
         }
         let mut silent: BTreeSet<NodeId> =
             view.online_peers().filter(|id| should_hear(cx, view, id)).collect();
@@ -223,21 +227,21 @@ impl ReachQueries {
             }
             let asked = std::mem::take(&mut own.asked);
             let reports = std::mem::take(&mut own.reports).into_values().collect();
-            let reply = Reply::Reached(Some(Reached { asked, reports, after }));
+            let reply = Reply::Reach(Some(ReachResult { asked, reports, after }));
             cx.output(Output::Reply { request: own.request, reply });
             false
         });
         cx.update_timer(Timer::Reach, self.0.iter().map(TrackedQuery::next_deadline).min());
     }
 
-    fn find(&mut self, query: Call) -> Option<&mut TrackedQuery> {
+    fn find(&mut self, query: ReachQuery) -> Option<&mut TrackedQuery> {
         self.0.iter_mut().find(|tracked| tracked.query == query)
     }
 
     /// Whether another member's query may be processed. Finished queries have a separate limit.
     fn has_capacity_for(&self, origin: NodeId) -> bool {
         let open = self.0.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
-        let of_origin = open.clone().filter(|tracked| tracked.query.caller == origin).count();
+        let of_origin = open.clone().filter(|tracked| tracked.query.origin == origin).count();
         open.count() < CALLS_MAX && of_origin < CALLS_OF_ONE_MAX && self.0.len() < CALLS_REMEMBERED_MAX
     }
 }
@@ -247,6 +251,6 @@ fn should_hear(cx: &Context, view: &View, id: &NodeId) -> bool {
     view.is_online(id) && (cx.is_connected(id) || view.should_dial(id))
 }
 
-fn send_report(cx: &mut Context, to: NodeId, Call { caller, number }: Call, report: Report) {
-    cx.send(to, Lane::Bulk, Message::Answer(Answer { caller, number, report }));
+fn send_report(cx: &mut Context, to: NodeId, ReachQuery { origin, number }: ReachQuery, report: ReachReport) {
+    cx.send(to, Lane::Bulk, Message::ReachReply(ReachReply { origin, number, report }));
 }

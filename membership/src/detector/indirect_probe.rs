@@ -6,7 +6,7 @@
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::io::DialFailure;
-use crate::message::{Finding, Found, Message, Purpose, Verify};
+use crate::message::{Message, PingReq, PingReqReply, ProbeResult, Purpose};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::version::State;
@@ -37,11 +37,11 @@ impl IndirectProbes {
         view: &View,
         links: &Links,
         from: NodeId,
-        request: Verify,
+        request: PingReq,
     ) {
-        let Verify { subject, nonce } = request;
+        let PingReq { subject, nonce } = request;
         if subject == cx.me() {
-            return reply(cx, from, subject, nonce, Found::Life);
+            return reply(cx, from, subject, nonce, ProbeResult::Alive);
         }
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
         let is_full = self.0.values().map(Vec::len).sum::<usize>() >= VERIFICATIONS_MAX;
@@ -49,7 +49,7 @@ impl IndirectProbes {
             return;
         }
         if has_just_timed_out(cx, view, links, &subject) {
-            return reply(cx, from, subject, nonce, Found::Silent);
+            return reply(cx, from, subject, nonce, ProbeResult::Silent);
         }
         let rto = links.rto(cx, &subject);
         let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_RTOS };
@@ -80,7 +80,7 @@ impl IndirectProbes {
         }
         expired
             .into_iter()
-            .for_each(|request| reply(cx, request.from, subject, request.nonce, Found::Silent));
+            .for_each(|request| reply(cx, request.from, subject, request.nonce, ProbeResult::Silent));
     }
 
     /// Replies with the result of a dial.
@@ -90,10 +90,10 @@ impl IndirectProbes {
             return;
         }
         match why {
-            DialFailure::Refused => self.finish(cx, subject, Found::Refused),
-            DialFailure::TimedOut => self.finish(cx, subject, Found::Silent),
+            DialFailure::Refused => self.finish(cx, subject, ProbeResult::Refused),
+            DialFailure::TimedOut => self.finish(cx, subject, ProbeResult::Silent),
             // A peer that denies admission is alive.
-            DialFailure::Denied(_) => self.finish(cx, subject, Found::Life),
+            DialFailure::Denied(_) => self.finish(cx, subject, ProbeResult::Alive),
             // Local limits and missing routes are no evidence about the peer.
             DialFailure::Other => {
                 self.0.remove(&subject);
@@ -103,10 +103,10 @@ impl IndirectProbes {
     }
 
     /// Sends the result to all members that have asked for it.
-    pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, found: Found) {
+    pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
         if let Some(requests) = self.0.remove(&subject) {
             cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
-            requests.into_iter().for_each(|request| reply(cx, request.from, subject, request.nonce, found));
+            requests.into_iter().for_each(|request| reply(cx, request.from, subject, request.nonce, result));
         }
     }
 
@@ -131,6 +131,6 @@ fn has_just_timed_out(cx: &Context, view: &View, links: &Links, subject: &NodeId
         && links.overdue_since(subject).is_some_and(|at| cx.now().since(at) < recent)
 }
 
-fn reply(cx: &mut Context, to: NodeId, subject: NodeId, nonce: u64, found: Found) {
-    cx.send(to, Lane::Probe, Message::Finding(Finding { subject, nonce, found }));
+fn reply(cx: &mut Context, to: NodeId, subject: NodeId, nonce: u64, result: ProbeResult) {
+    cx.send(to, Lane::Probe, Message::PingReqReply(PingReqReply { subject, nonce, result }));
 }

@@ -10,7 +10,7 @@ use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::detector::{PendingClaim, estimate};
 use crate::evidence::Evidence;
-use crate::message::{Finding, Found, Message, Purpose, Verify};
+use crate::message::{Message, PingReq, PingReqReply, ProbeResult, Purpose};
 use crate::timers::Timer;
 use crate::view::version::State;
 use crate::view::{View, rings};
@@ -40,7 +40,7 @@ pub(super) struct Investigation {
     /// n in the phi formula: failed probes, direct and indirect.
     failures: u32,
     /// Probers that couldn't reach the subject, with their latest result.
-    nacks: BTreeMap<NodeId, Found>,
+    nacks: BTreeMap<NodeId, ProbeResult>,
     /// Nonces of the open rounds, each with the probers that haven't replied.
     rounds: Vec<(u64, BTreeSet<NodeId>)>,
     /// Whether our own probe of this round was counted as failed.
@@ -200,7 +200,7 @@ impl Investigations {
         let Some(investigation) = self.open.get_mut(&subject) else { return };
         let nonce = cx.nonce();
         if !probers.is_empty() {
-            cx.log_evidence(subject, Evidence::Asked(probers.clone()));
+            cx.log_evidence(subject, Evidence::IndirectProbesSent(probers.clone()));
         }
         if investigation.asked.len() > 4 * PROBERS * ROUNDS_OPEN {
             investigation.asked.clear();
@@ -212,7 +212,7 @@ impl Investigations {
         investigation.rounds.push((nonce, probers.iter().copied().collect()));
         for prober in probers {
             if cx.is_connected(&prober) {
-                cx.send(prober, Lane::Probe, Message::Verify(Verify { subject, nonce }));
+                cx.send(prober, Lane::Probe, Message::PingReq(PingReq { subject, nonce }));
             } else {
                 investigation.deferred.insert(prober, nonce);
                 cx.set_timer_earlier(Timer::DialProbers(subject), dial_at);
@@ -229,7 +229,7 @@ impl Investigations {
     pub(super) fn send_deferred_requests(&mut self, cx: &mut Context, prober: NodeId) {
         for (subject, investigation) in &mut self.open {
             if let Some(nonce) = investigation.deferred.remove(&prober) {
-                cx.send(prober, Lane::Probe, Message::Verify(Verify { subject: *subject, nonce }));
+                cx.send(prober, Lane::Probe, Message::PingReq(PingReq { subject: *subject, nonce }));
             }
         }
     }
@@ -241,20 +241,20 @@ impl Investigations {
         view: &View,
         links: &Links,
         from: NodeId,
-        reply: Finding,
+        reply: PingReqReply,
     ) -> bool {
-        let Finding { subject, nonce, found } = reply;
+        let PingReqReply { subject, nonce, result } = reply;
         let Some(investigation) = self.open.get_mut(&subject) else { return false };
         let round = investigation.rounds.iter_mut().find(|(n, _)| *n == nonce);
         if !round.is_some_and(|(_, pending)| pending.remove(&from)) {
             return false; // From an older investigation, a duplicate, or not requested.
         }
-        cx.log_evidence(subject, Evidence::Found { by: from, found });
-        if found == Found::Life {
+        cx.log_evidence(subject, Evidence::IndirectProbeResult { by: from, result });
+        if result == ProbeResult::Alive {
             return true;
         }
         investigation.failures = investigation.failures.saturating_add(1);
-        investigation.nacks.insert(from, found);
+        investigation.nacks.insert(from, result);
         self.evaluate(cx, view, links, subject);
         false
     }
@@ -338,7 +338,7 @@ impl Investigations {
     ) -> f64 {
         // A stalled process doesn't refuse connections: once all needed NACKs are refusals, no stall is allowed for.
         let needed = self.nacks_needed(cx, view, subject);
-        let refused = investigation.nacks.values().filter(|found| **found == Found::Refused).count();
+        let refused = investigation.nacks.values().filter(|result| **result == ProbeResult::Refused).count();
         let stall_mean = (needed == 0 || refused < needed).then(|| view.stall_mean(cx.config(), subject));
         estimate::phi(links.loss(), investigation.failures, now.since(investigation.silent_since), stall_mean)
     }

@@ -26,8 +26,8 @@ pub(crate) use claims::{PendingClaim, can_check_claim};
 
 use crate::context::{Context, Effect};
 use crate::evidence::Evidence;
-use crate::io::{DialFailure, Lost, Output};
-use crate::message::{Claim, Finding, Found, Purpose, Verdict, Verify};
+use crate::io::{DialFailure, DisconnectCause, Output};
+use crate::message::{Claim, PingReq, PingReqReply, ProbeResult, Purpose, Verdict};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::rings::RINGS;
@@ -134,7 +134,7 @@ impl Detector {
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         let Some(sent) = self.links.on_ping_timeout(cx, peer) else { return };
         if self.subjects.contains(&peer) || self.investigations.contains(&peer) {
-            cx.log_evidence(peer, Evidence::Unanswered { rto: self.links.rto(cx, &peer) });
+            cx.log_evidence(peer, Evidence::PingTimeout { rto: self.links.rto(cx, &peer) });
         }
         self.on_probe_failed(cx, view, peer, sent);
     }
@@ -152,7 +152,7 @@ impl Detector {
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         self.end_stall(cx, view, Stall::from_total_silence(cx, view, &self.links));
         if self.investigations.contains(&peer) {
-            cx.log_evidence(peer, Evidence::Answered);
+            cx.log_evidence(peer, Evidence::FrameReceived);
         }
         self.links.on_frame(cx.now(), &peer);
     }
@@ -170,17 +170,17 @@ impl Detector {
         cx: &mut Context,
         view: &View,
         peer: NodeId,
-        reason: Lost,
+        reason: DisconnectCause,
     ) -> bool {
         cx.cancel_timer(Timer::PingTimeout(peer));
         self.links.forget_pings(&peer);
         if !view.contains(&peer) {
             self.forget(cx, &peer);
         }
-        if reason == Lost::Local || !view.is_online(&peer) {
+        if reason == DisconnectCause::Local || !view.is_online(&peer) {
             return false;
         }
-        cx.log_evidence(peer, Evidence::Broken);
+        cx.log_evidence(peer, Evidence::ConnectionLost);
         if let Some(PendingClaim { by, phi }) = self.investigations.take_claim(&peer) {
             cx.effect(Effect::Verdict { id: peer, state: State::Down, by, phi });
             return true;
@@ -202,7 +202,7 @@ impl Detector {
             self.links.set_refused(peer, *why == DialFailure::Refused);
             // Also for a member that is down: whether its machine refuses or is silent shows the cause.
             if state != State::Stopped {
-                cx.log_evidence(peer, Evidence::NotReached(why.clone()));
+                cx.log_evidence(peer, Evidence::DialFailed(why.clone()));
             }
         }
         self.indirect_probes.on_dial_failed(cx, peer, why);
@@ -232,11 +232,17 @@ impl Detector {
         self.investigations.send_deferred_requests(cx, prober);
     }
 
-    pub(crate) fn on_ping_req(&mut self, cx: &mut Context, view: &View, from: NodeId, request: Verify) {
+    pub(crate) fn on_ping_req(&mut self, cx: &mut Context, view: &View, from: NodeId, request: PingReq) {
         self.indirect_probes.on_request(cx, view, &self.links, from, request);
     }
 
-    pub(crate) fn on_ping_req_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: Finding) {
+    pub(crate) fn on_ping_req_reply(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        from: NodeId,
+        reply: PingReqReply,
+    ) {
         if self.investigations.on_reply(cx, view, &self.links, from, reply) {
             self.links.on_confirmed(cx, reply.subject);
             cx.effect(Effect::Confirmed(reply.subject));
@@ -266,7 +272,7 @@ impl Detector {
     /// Keeps a claim that a connected member is down, until our own evidence decides.
     pub(crate) fn on_down_claimed(&mut self, cx: &mut Context, view: &View, id: NodeId, claim: PendingClaim) {
         if self.investigations.add_claim(id, claim) {
-            cx.log_evidence(id, Evidence::Told { by: claim.by, phi: claim.phi });
+            cx.log_evidence(id, Evidence::DownClaimed { by: claim.by, phi: claim.phi });
             // A pending claim is still gossiped: a check at every hop would slow dissemination.
             cx.effect(Effect::BeliefChanged(id));
         }
@@ -283,7 +289,7 @@ impl Detector {
     /// Ends all probing of a member after a sign of life, and prompts an accused one to refute.
     pub(crate) fn on_alive(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         self.investigations.close(cx, &id);
-        self.indirect_probes.finish(cx, id, Found::Life);
+        self.indirect_probes.finish(cx, id, ProbeResult::Alive);
         if matches!(view.state(&id), Some(State::Suspect | State::Down)) {
             cx.effect(Effect::SendBelief(id, None));
         }
@@ -293,7 +299,7 @@ impl Detector {
     pub(crate) fn on_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         self.investigations.close(cx, &id);
         if view.is_online(&id) {
-            self.indirect_probes.finish(cx, id, Found::Life);
+            self.indirect_probes.finish(cx, id, ProbeResult::Alive);
         }
     }
 

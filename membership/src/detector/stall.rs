@@ -51,7 +51,7 @@ impl Stall {
         let silence = links.total_silence(cx.now());
         let others = view.online_count().saturating_sub(1);
         (silence >= cx.period() * OUTAGE_PERIODS && others >= OUTAGE_PEERS_MIN).then(|| Stall {
-            reason: Evidence::Offline,
+            reason: Evidence::LocalOutage,
             suspended: None,
             advertised: (others >= OUTAGE_AS_STALL_PEERS_MIN).then_some(silence),
         })
@@ -59,6 +59,6 @@ impl Stall {
 
     fn of_process(cx: &Context, suspended: Option<Duration>) -> Self {
         let advertised = suspended.filter(|lasted| *lasted >= cx.config().profile.stall_floor());
-        Stall { reason: Evidence::Voided, suspended, advertised }
+        Stall { reason: Evidence::LocalStall, suspended, advertised }
     }
 }

@@ -45,7 +45,7 @@ impl AccessSync {
             self.newest = Some(last.clone());
             self.informed.clear();
             cx.effect(Effect::Snapshot);
-            cx.output(Output::Enrol(new));
+            cx.output(Output::AccessChanged(new));
         }
         if self.newest.as_ref().is_some_and(|newest| changes.contains(newest)) {
             self.informed.insert(from);

@@ -11,7 +11,7 @@
 //! 2 log2(N) + 4 times. Accusations are exempt, because members that learn of them late keep sending to a dead peer.
 
 use crate::context::Context;
-use crate::message::{BRIEF_BYTES, Brief, Claim, Message, Update};
+use crate::message::{Claim, MemberVersion, Message, Update, VERSION_BYTES};
 use crate::priority_map::PriorityMap;
 use crate::timers::Timer;
 use crate::view::View;
@@ -33,7 +33,7 @@ const PUSH_DELAY: Duration = Duration::from_millis(1);
 /// Minimum time between two pushes.
 const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Size of the smallest update, a bare version.
-const UPDATE_BYTES_MIN: usize = 1 + BRIEF_BYTES;
+const UPDATE_BYTES_MIN: usize = 1 + VERSION_BYTES;
 /// Updates too large for the rest of a frame that are skipped before giving up. Without this bound, filling a frame
 /// with two of a thousand new records would scan all of them.
 const SKIPS_MAX: usize = 32;
@@ -113,7 +113,7 @@ impl BroadcastQueue {
             let update = match pending_claim(&id).or_else(|| entry.claim()) {
                 Some(claim) => Update::Claim(claim),
                 None if is_full => Update::Record(entry.record().clone()),
-                None => Update::Brief(Brief { id, version: entry.version() }),
+                None => Update::Version(MemberVersion { id, version: entry.version() }),
             };
             if update.weight() <= budget {
                 budget -= update.weight();
@@ -140,7 +140,7 @@ impl BroadcastQueue {
         for peer in cx.sample(peers, FANOUT) {
             let updates = self.select(view, peer, PUSH_BYTES_MAX, &pending_claim);
             if !updates.is_empty() {
-                cx.send(peer, Lane::Gossip, Message::News(updates));
+                cx.send(peer, Lane::Gossip, Message::Updates(updates));
             }
         }
         self.last_push = cx.now();

@@ -6,7 +6,7 @@
 
 use crate::context::{Context, Effect};
 use crate::event::Event;
-use crate::message::{Brief, Hello, Message, Parts, Summary, Update};
+use crate::message::{Hello, MemberVersion, Message, Parts, Summary, Update};
 use crate::timers::Timer;
 use crate::view::version::State;
 use crate::view::{View, merge, part_of};
@@ -76,7 +76,7 @@ impl ViewSync {
     }
 
     pub(crate) fn on_want(&self, cx: &mut Context, view: &View, from: NodeId, ids: &[NodeId]) {
-        send_updates(cx, view, from, ids, Message::News);
+        send_updates(cx, view, from, ids, Message::Updates);
     }
 }
 
@@ -213,14 +213,14 @@ impl ViewSync {
             return send_summary(cx, view, from);
         }
         let ours = view.part_digests(summary.bits);
-        let mut differing: BTreeMap<u16, Vec<Brief>> = (0u16..)
+        let mut differing: BTreeMap<u16, Vec<MemberVersion>> = (0u16..)
             .zip(ours.iter().zip(&summary.parts))
             .filter(|(_, (our, their))| our != their)
             .map(|(part, _)| (part, Vec::new()))
             .collect();
         for (id, entry) in view.iter().filter(|(_, entry)| !entry.is_not_yet_heard()) {
             if let Some(part) = differing.get_mut(&part_of(id, summary.bits)) {
-                part.push(Brief { id: *id, version: entry.version() });
+                part.push(MemberVersion { id: *id, version: entry.version() });
             }
         }
         send_parts(cx, from, summary.bits, differing);
@@ -238,13 +238,13 @@ impl ViewSync {
         // Merge join of two sorted lists: during a large join, large parts differ in a few members only.
         for (id, entry) in view.iter() {
             while let Some(their) = theirs.next_if(|their| their.id < *id) {
-                to_merge.push(Update::Brief(*their));
+                to_merge.push(Update::Version(*their));
             }
             let is_ours_newer = match theirs.next_if(|their| their.id == *id) {
                 Some(their) => {
                     // An equal version matters only if it confirms a member that we haven't heard yet.
                     if their.version != entry.version() || entry.is_not_yet_heard() {
-                        to_merge.push(Update::Brief(*their));
+                        to_merge.push(Update::Version(*their));
                     }
                     their.version < entry.version()
                 }
@@ -254,8 +254,8 @@ impl ViewSync {
                 to_send.push(*id);
             }
         }
-        to_merge.extend(theirs.map(|their| Update::Brief(*their)));
-        send_updates(cx, view, from, &to_send, Message::News);
+        to_merge.extend(theirs.map(|their| Update::Version(*their)));
+        send_updates(cx, view, from, &to_send, Message::Updates);
         to_merge
     }
 }
@@ -267,7 +267,7 @@ fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
 }
 
 /// Sends whole parts, as many per frame as fit.
-fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<Brief>>) {
+fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<MemberVersion>>) {
     let empty = || Parts { bits, parts: Vec::new(), members: Vec::new() };
     let mut frame = empty();
     for (part, members) in parts.into_iter().filter(|(_, members)| members.len() <= UPDATES_PER_FRAME_MAX) {

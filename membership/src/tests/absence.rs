@@ -234,7 +234,7 @@ fn a_false_claim_about_a_connected_member_is_checked_first() {
 fn many_false_claims_at_once_convict_no_member() {
     let mut network = Network::grown(Profile::Lan, 1, 80, s(5));
     let lies: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
-    let (from, message) = (network.id(0), Message::News(lies));
+    let (from, message) = (network.id(0), Message::Updates(lies));
     network.handle(1, Input::Message { from, message });
     network.run(s(20));
     assert!((2..80).all(|n| downs(&network, n) == 0));
@@ -308,11 +308,11 @@ fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
         Output::Store { members, .. } => {
             pages.push((at, members.members[0].record.version().incarnation.get()))
         }
-        Output::Departed => pages.push((at, 0)),
+        Output::ShutdownReady => pages.push((at, 0)),
         _ => {}
     };
     let say = |alone: &mut Membership, now, incarnation: u64| {
-        let message = Message::News(vec![Update::Record(record(1, 1, incarnation))]);
+        let message = Message::Updates(vec![Update::Record(record(1, 1, incarnation))]);
         alone.handle(now, Input::Message { from, message });
     };
     alone.handle(now, Input::Connected { peer: from });

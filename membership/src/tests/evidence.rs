@@ -1,7 +1,7 @@
 //! The evidence log explains verdicts, local stalls and outages.
 
 use crate::tests::network::{Network, World, s};
-use crate::{Evidence, Found, Profile, State};
+use crate::{Evidence, ProbeResult, Profile, State};
 
 fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
     let about = network.id(about);
@@ -25,10 +25,12 @@ fn a_verdict_can_be_explained() {
         // A member that reached the verdict itself has asked three verifiers and received their NACKs.
         if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
             convicted += 1;
-            let nacks = |e: &&&Evidence| matches!(e, Evidence::Found { found: Found::Silent, .. });
+            let nacks = |e: &&&Evidence| {
+                matches!(e, Evidence::IndirectProbeResult { result: ProbeResult::Silent, .. })
+            };
             assert!(all[..down].iter().filter(nacks).count() >= 3, "{n}: {all:?}");
-            assert!(all[..down].iter().any(|e| matches!(e, Evidence::Unanswered { .. })), "{all:?}");
-            assert!(all[..down].iter().any(|e| matches!(e, Evidence::Asked(_))), "{all:?}");
+            assert!(all[..down].iter().any(|e| matches!(e, Evidence::PingTimeout { .. })), "{all:?}");
+            assert!(all[..down].iter().any(|e| matches!(e, Evidence::IndirectProbesSent(_))), "{all:?}");
         }
     }
     assert!(convicted > 0);
@@ -54,9 +56,10 @@ fn a_failed_link_and_a_stall_are_told_apart() {
     paused.run(s(4));
     paused.resume(0);
     paused.run(s(1));
-    for (network, reason, other) in
-        [(&cut, Evidence::Offline, Evidence::Voided), (&paused, Evidence::Voided, Evidence::Offline)]
-    {
+    for (network, reason, other) in [
+        (&cut, Evidence::LocalOutage, Evidence::LocalStall),
+        (&paused, Evidence::LocalStall, Evidence::LocalOutage),
+    ] {
         let all: Vec<&Evidence> = [1, 2].iter().flat_map(|&about| of(network, 0, about)).collect();
         assert!(all.contains(&&reason) && !all.contains(&&other), "{all:?}");
     }
@@ -67,10 +70,10 @@ fn silence_and_its_end_can_be_explained() {
     let mut network = Network::grown(Profile::Lan, 1, 2, s(10));
     network.pause(1);
     network.run(s(60));
-    let given_up = |e: &Evidence| matches!(e, Evidence::GivenUp { silent } if *silent >= s(30));
+    let given_up = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(30));
     assert!(of(&network, 0, 1).into_iter().any(given_up), "{:?}", of(&network, 0, 1));
     network.resume(1);
     network.run(s(5));
     let end = of(&network, 0, 1).last().copied();
-    assert!(matches!(end, Some(Evidence::Answered | Evidence::Alive(_))), "{:?}", of(&network, 0, 1));
+    assert!(matches!(end, Some(Evidence::FrameReceived | Evidence::Alive(_))), "{:?}", of(&network, 0, 1));
 }

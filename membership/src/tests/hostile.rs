@@ -53,7 +53,7 @@ fn only_a_members_own_record_is_accepted() {
     let elsewhere = Record::sign_statement(&keypair(9), foreign, elsewhere);
     assert_eq!(refusal(&mut network, elsewhere), Some(RecordError::Foreign));
 
-    let farewell = Statement { standing: Standing::Stopped, ..statement(2, 1, 9) };
+    let farewell = Statement { state: AnnouncedState::Stopped, ..statement(2, 1, 9) };
     let retired = Record::sign_statement(&keypair(0), grant(2), farewell);
     assert_eq!(refusal(&mut network, retired), Some(RecordError::Forged));
     assert_eq!(network.state(1, 2), Some(State::Alive));
@@ -167,8 +167,11 @@ fn estimated_weights_bound_what_is_encoded() {
         by: id,
         phi_tenths: u16::MAX,
     };
-    let news =
-        vec![Update::Record(record.clone()), Update::Claim(claim), Update::Brief(Brief { id, version })];
+    let updates = vec![
+        Update::Record(record.clone()),
+        Update::Claim(claim),
+        Update::Version(MemberVersion { id, version }),
+    ];
     let digest = Digest::of("t", b"t");
     let (sequence, nonce) = (u64::MAX, u64::MAX);
     for message in [
@@ -177,25 +180,25 @@ fn estimated_weights_bound_what_is_encoded() {
             purpose: Purpose::Check,
             belief: Some(version),
             digest,
-            news: news.clone(),
+            updates: updates.clone(),
         }),
         Message::Ack(Ack {
             sequence,
             next_ms: Some(u32::MAX),
             belief: Some(version),
             digest,
-            news: news.clone(),
+            updates: updates.clone(),
         }),
-        Message::Verify(Verify { subject: id, nonce }),
-        Message::Finding(Finding { subject: id, nonce, found: Found::Refused }),
-        Message::News(news),
+        Message::PingReq(PingReq { subject: id, nonce }),
+        Message::PingReqReply(PingReqReply { subject: id, nonce, result: ProbeResult::Refused }),
+        Message::Updates(updates),
         Message::Want(vec![id; 300]),
         Message::Hello(Hello { record, digest, roll: digest, newcomer: true }),
         Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], roll: digest }),
         Message::Parts(Parts {
             bits: 10,
             parts: vec![1_000; 300],
-            members: vec![Brief { id, version }; 300],
+            members: vec![MemberVersion { id, version }; 300],
         }),
     ] {
         let bytes = chinwag_base::codec::encode(&message);
@@ -244,7 +247,11 @@ fn any_update() -> impl Strategy<Value = Update> {
         (0usize..6, any_version(), any::<u32>(), 0usize..6).prop_map(|(n, v, stall, signer)| {
             let statement = Statement {
                 incarnation: v.incarnation,
-                standing: if v.state == State::Stopped { Standing::Stopped } else { Standing::Alive },
+                state: if v.state == State::Stopped {
+                    AnnouncedState::Stopped
+                } else {
+                    AnnouncedState::Alive
+                },
                 stall_mean_ms: stall,
                 ..statement(n, v.generation.get(), 0)
             };
@@ -252,7 +259,7 @@ fn any_update() -> impl Strategy<Value = Update> {
             let signer = if signer < 3 { n } else { signer };
             Update::Record(Arc::new(Record::sign_statement(&keypair(signer), grant(n), statement)))
         }),
-        (any_id(), any_version()).prop_map(|(id, version)| Update::Brief(Brief { id, version })),
+        (any_id(), any_version()).prop_map(|(id, version)| Update::Version(MemberVersion { id, version })),
         (any_id(), any_version(), any_id(), any::<u16>()).prop_map(|(id, v, by, phi_tenths)| Update::Claim(
             Claim {
                 id,
@@ -267,33 +274,31 @@ fn any_update() -> impl Strategy<Value = Update> {
 }
 
 fn any_message() -> impl Strategy<Value = Message> {
-    let news = || prop::collection::vec(any_update(), 0..4);
+    let updates = || prop::collection::vec(any_update(), 0..4);
     let digest = || any::<u8>().prop_map(|n| Digest::of("t", &[n]));
     let belief = || prop::option::of(any_version());
-    let found = (0usize..3).prop_map(|n| [Found::Life, Found::Silent, Found::Refused][n]);
+    let result = (0usize..3).prop_map(|n| [ProbeResult::Alive, ProbeResult::Silent, ProbeResult::Refused][n]);
     prop_oneof![
-        (any::<u64>(), any::<bool>(), belief(), digest(), news()).prop_map(
-            |(sequence, turn, belief, digest, news)| {
+        (any::<u64>(), any::<bool>(), belief(), digest(), updates()).prop_map(
+            |(sequence, turn, belief, digest, updates)| {
                 let purpose = if turn { Purpose::Observe } else { Purpose::Check };
-                Message::Ping(Ping { sequence, purpose, belief, digest, news })
+                Message::Ping(Ping { sequence, purpose, belief, digest, updates })
             }
         ),
-        (0u64..40, any::<Option<u32>>(), belief(), digest(), news()).prop_map(
-            |(sequence, next_ms, belief, digest, news)| Message::Ack(Ack {
+        (0u64..40, any::<Option<u32>>(), belief(), digest(), updates()).prop_map(
+            |(sequence, next_ms, belief, digest, updates)| Message::Ack(Ack {
                 sequence,
                 next_ms,
                 belief,
                 digest,
-                news
+                updates
             })
         ),
-        (any_id(), any::<u64>()).prop_map(|(subject, nonce)| Message::Verify(Verify { subject, nonce })),
-        (any_id(), any::<u64>(), found).prop_map(|(subject, nonce, found)| Message::Finding(Finding {
-            subject,
-            nonce,
-            found
-        })),
-        news().prop_map(Message::News),
+        (any_id(), any::<u64>()).prop_map(|(subject, nonce)| Message::PingReq(PingReq { subject, nonce })),
+        (any_id(), any::<u64>(), result).prop_map(|(subject, nonce, result)| Message::PingReqReply(
+            PingReqReply { subject, nonce, result }
+        )),
+        updates().prop_map(Message::Updates),
         prop::collection::vec(any_id(), 0..9).prop_map(Message::Want),
         (any_update(), digest(), any::<bool>()).prop_filter_map("a record", |(update, digest, newcomer)| {
             match update {
@@ -318,7 +323,7 @@ fn any_message() -> impl Strategy<Value = Message> {
             .prop_map(|(bits, parts, members)| Message::Parts(Parts {
                 bits,
                 parts,
-                members: members.into_iter().map(|(id, version)| Brief { id, version }).collect(),
+                members: members.into_iter().map(|(id, version)| MemberVersion { id, version }).collect(),
             })),
     ]
 }

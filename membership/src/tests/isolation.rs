@@ -28,8 +28,8 @@ fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
         );
         // Long after all of them have been given up, it is still this machine.
         for _ in 0..60 {
-            let found = network.isolation(0).unwrap();
-            assert!(found.is_offline && found.missed == count - 1, "{found:?}");
+            let result = network.isolation(0).unwrap();
+            assert!(result.is_offline && result.missed == count - 1, "{result:?}");
             assert!(others.iter().all(|&n| network.isolation(n).is_none()));
             network.run(s(2));
         }
@@ -43,8 +43,8 @@ fn of_two_members_neither_can_tell_which_is_gone() {
     let mut network = grown(2);
     network.vanish(1);
     network.run(s(12));
-    let found = network.isolation(0).unwrap();
-    assert!(!found.is_offline && found.first == network.id(1) && found.silent > s(8), "{found:?}");
+    let result = network.isolation(0).unwrap();
+    assert!(!result.is_offline && result.first == network.id(1) && result.silent > s(8), "{result:?}");
     // Without an address but loopback it is this machine.
     let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
     network.handle(0, Input::Addresses(loopback));

@@ -1,7 +1,7 @@
 //! Members behind NATs: knocks, relays, and what the failure detector makes of them.
 
 use crate::tests::network::{Nat, Network, World, identity, ms, s};
-use crate::{Event, Input, Knock, Lost, Message, Output, Profile, Route, State};
+use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, Route, State};
 use chinwag_base::Core;
 
 /// `open` members with public addresses, then `hidden` ones behind NATs, 60 ms of round trip apart. None is started.
@@ -17,12 +17,12 @@ fn route(network: &Network, n: usize, to: usize) -> Option<Route> {
 }
 
 fn knocks(network: &Network) -> usize {
-    network.events.iter().filter(|(.., event)| matches!(event, Event::Knocked { .. })).count()
+    network.events.iter().filter(|(.., event)| matches!(event, Event::HolePunchRequested { .. })).count()
 }
 
 /// The outputs of node `n` for one knock.
 fn knock(network: &mut Network, n: usize, sender: usize, from: usize, to: usize) -> Vec<Output> {
-    let message = Message::Knock(Knock { from: network.id(from), to: network.id(to) });
+    let message = Message::HolePunch(HolePunch { from: network.id(from), to: network.id(to) });
     let (now, from) = (network.now(), network.id(sender));
     let membership = network.membership_mut(n);
     membership.handle(now, Input::Message { from, message });
@@ -45,7 +45,7 @@ fn a_knock_makes_a_relayed_connection_direct_within_a_second() {
     assert_eq!(knocks(&network), 2 * 4, "after 0, 5, 35 and 155 seconds");
     network.nats = [(1, Nat::Easy), (2, Nat::Easy)].into();
     // Only one of them knocks now.
-    network.handle(1, Input::Moved);
+    network.handle(1, Input::NetworkChanged);
     network.wait_for(s(1), |network| route(network, 1, 2) == Some(Route::Internet));
 }
 
@@ -83,7 +83,7 @@ fn members_of_a_partial_mesh_find_a_common_relay() {
     network.config.mesh_max = 16;
     let mut network = network.grow(60, s(120));
     for n in 4..32 {
-        network.handle(n, Input::Wanted { peer: network.id(n + 28) });
+        network.handle(n, Input::ConnectionNeeded { peer: network.id(n + 28) });
         network.wait_for(s(3), |network| route(network, n, n + 28).is_some());
     }
 }
@@ -137,6 +137,6 @@ fn a_neighbour_is_not_dialled_at_the_common_router() {
     network.run(s(5));
     let (now, peer) = (network.now(), network.id(1));
     let membership = network.membership_mut(0);
-    membership.handle(now, Input::Disconnected { peer, reason: Lost::Reset });
+    membership.handle(now, Input::Disconnected { peer, reason: DisconnectCause::Reset });
     assert_eq!(membership.poll_output(), Some(Output::Dial { peer, addresses: identity(1, 1).addresses }));
 }

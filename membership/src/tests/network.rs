@@ -4,8 +4,8 @@ use crate::context::Context;
 use crate::view::access::Access;
 use crate::view::{View, merge};
 use crate::{
-    Config, DialFailure, Event, Identity, Input, Lost, Membership, Message, Output, Profile, Reached, Record,
-    Route, Standing, State, StoredMembers, Update,
+    AnnouncedState, Config, DialFailure, DisconnectCause, Event, Identity, Input, Membership, Message,
+    Output, Profile, ReachResult, Record, Route, State, StoredMembers, Update,
 };
 use chinwag_base::{Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, Notice, OverlayId, Role};
 pub(crate) use chinwag_world::World;
@@ -54,7 +54,7 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
 /// A record that this node has signed.
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
     let (me, incarnation) = (identity(n, generation), Incarnation::new(incarnation));
-    Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, Standing::Alive, ms(300)))
+    Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, AnnouncedState::Alive, ms(300)))
 }
 
 /// The context and the view of node 0, connected to `count - 1` live members, for tests of single parts.
@@ -102,7 +102,7 @@ pub(crate) enum Arrival {
     Dial { from: usize },
     Stored { serial: u64 },
     Circuit { from: usize, relay: usize },
-    Ended { peer: usize, connection: u64, reason: Lost },
+    Ended { peer: usize, connection: u64, reason: DisconnectCause },
     DialFailed { peer: usize, dial: u64, why: DialFailure },
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct Network {
     pub(crate) nodes: Vec<Node>,
     pub(crate) events: Vec<(Moment, usize, Event)>,
     /// Results of reach calls: node, request, result.
-    pub(crate) reached: Vec<(usize, chinwag_base::RequestId, Option<Reached>)>,
+    pub(crate) reached: Vec<(usize, chinwag_base::RequestId, Option<ReachResult>)>,
     /// Nodes with an admin's grant.
     pub(crate) admins: BTreeSet<usize>,
     /// Fraction of frames lost on the probe and gossip lanes.
@@ -302,7 +302,7 @@ impl Network {
         for peer in 0..self.nodes.len() {
             self.ends.remove(&(n, peer));
             if let Some(connection) = self.ends.get(&(peer, n)).copied() {
-                let ended = Arrival::Ended { peer: n, connection, reason: Lost::Reset };
+                let ended = Arrival::Ended { peer: n, connection, reason: DisconnectCause::Reset };
                 self.post(n, peer, Lane::Bulk, ended);
             }
         }
@@ -355,7 +355,7 @@ impl Network {
     /// Sends `to` an update, as news from `from`.
     pub(crate) fn tell(&mut self, to: usize, from: usize, update: Update) {
         let from = self.id(from);
-        self.handle(to, Input::Message { from, message: Message::News(vec![update]) });
+        self.handle(to, Input::Message { from, message: Message::Updates(vec![update]) });
     }
 
     fn dial(&mut self, n: usize, peer: NodeId) {
@@ -398,7 +398,7 @@ impl Network {
             self.hosts.put(self.now() + delay, peer, Arrival::Circuit { from: n, relay });
         }
         if self.ends.remove(&(n, peer)).is_some() {
-            self.handle(n, Input::Disconnected { peer: id, reason: Lost::Local });
+            self.handle(n, Input::Disconnected { peer: id, reason: DisconnectCause::Local });
         }
     }
 
@@ -488,9 +488,9 @@ impl World for Network {
             Output::Close { peer: id } => {
                 let peer = self.hosts.host_of(&id).expect("only peers are closed");
                 if let Some(connection) = self.ends.remove(&(n, peer)) {
-                    let ended = Arrival::Ended { peer: n, connection, reason: Lost::Closed };
+                    let ended = Arrival::Ended { peer: n, connection, reason: DisconnectCause::Closed };
                     self.post(n, peer, Lane::Bulk, ended);
-                    self.handle(n, Input::Disconnected { peer: id, reason: Lost::Local });
+                    self.handle(n, Input::Disconnected { peer: id, reason: DisconnectCause::Local });
                 }
             }
             Output::Store { .. } if self.nodes[n].is_disk_full => {}
@@ -498,12 +498,12 @@ impl World for Network {
                 self.nodes[n].stored = members;
                 self.hosts.put(self.now() + ms(1), n, Arrival::Stored { serial });
             }
-            Output::Enrol(_) => {}
+            Output::AccessChanged(_) => {}
             Output::Event(event) => self.events.push((self.now(), n, event)),
-            Output::Reply { request, reply: crate::Reply::Reached(reached) } => {
+            Output::Reply { request, reply: crate::Reply::Reach(reached) } => {
                 self.reached.push((n, request, reached))
             }
-            Output::Departed => self.nodes[n].departed = Some(self.now()),
+            Output::ShutdownReady => self.nodes[n].departed = Some(self.now()),
         }
     }
 

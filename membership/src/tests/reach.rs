@@ -2,12 +2,12 @@
 
 use crate::connect::reach::{LISTEN_TIMEOUT, QUERY_TIMEOUT};
 use crate::tests::network::{Network, World, ms, s};
-use crate::{Answer, Call, Hindrance, Input, Message, Profile, Reached, Report};
+use crate::{Input, Message, Profile, ReachQuery, ReachReply, ReachReport, ReachResult, UnreachableReason};
 use chinwag_base::limits::CALLS_OF_ONE_MAX;
 use chinwag_base::{NodeId, RequestId};
 
 /// The result of a call by `n`.
-fn reach(network: &mut Network, n: usize) -> Reached {
+fn reach(network: &mut Network, n: usize) -> ReachResult {
     network.handle(n, Input::Reach { request: RequestId(7) });
     network.run(s(5));
     let at = network.reached.iter().position(|(of, request, _)| (*of, request.0) == (n, 7));
@@ -16,11 +16,11 @@ fn reach(network: &mut Network, n: usize) -> Reached {
 }
 
 /// The reported hindrances as (reporter, member, cause), by node number.
-fn hindrances(network: &Network, reached: &Reached) -> Vec<(usize, usize, Hindrance)> {
+fn hindrances(network: &Network, reached: &ReachResult) -> Vec<(usize, usize, UnreachableReason)> {
     let number = |id: &NodeId| (0..network.nodes.len()).find(|n| network.id(*n) == *id).unwrap();
-    let of = |report: &Report| {
+    let of = |report: &ReachReport| {
         let by = number(&report.by);
-        report.unheard.iter().map(|u| (by, number(&u.id), u.why)).collect::<Vec<_>>()
+        report.unreachable.iter().map(|u| (by, number(&u.id), u.why)).collect::<Vec<_>>()
     };
     let mut all: Vec<_> = reached.reports.iter().flat_map(|(report, _)| of(report)).collect();
     all.sort_unstable();
@@ -63,7 +63,11 @@ fn a_cut_between_two_members_is_reported() {
     network.cut.insert((2, 4));
     let reached = reach(&mut network, 0);
     assert_eq!(reached.reports.len(), 6, "the call reaches both, and their reports come");
-    assert_eq!(hindrances(&network, &reached), [(4, 2, Hindrance::Silent)], "the other way all is well");
+    assert_eq!(
+        hindrances(&network, &reached),
+        [(4, 2, UnreachableReason::Silent)],
+        "the other way all is well"
+    );
     assert!(reached.after >= LISTEN_TIMEOUT, "{:?}", reached.after);
 }
 
@@ -75,18 +79,18 @@ fn an_unanswered_call_names_the_silent_member_and_ends() {
     let silent = network.id(5);
     assert!(reached.asked.contains(&silent) && reached.reports.iter().all(|(r, _)| r.by != silent));
     assert_eq!(reached.reports.len(), 5);
-    let expected: Vec<_> = (0..5).map(|n| (n, 5, Hindrance::Silent)).collect();
+    let expected: Vec<_> = (0..5).map(|n| (n, 5, UnreachableReason::Silent)).collect();
     assert_eq!(hindrances(&network, &reached), expected);
     assert!(reached.after < QUERY_TIMEOUT + ms(10), "{:?}", reached.after);
     // A verdict reached while members listen must not be reported twice.
     network.run(s(2));
     let reached = reach(&mut network, 1);
-    assert!(reached.reports.iter().all(|(r, _)| r.unheard.len() == 1), "{reached:?}");
+    assert!(reached.reports.iter().all(|(r, _)| r.unreachable.len() == 1), "{reached:?}");
     // Once it is down it is no longer asked, and all members report it as down.
     network.run(s(60));
     let reached = reach(&mut network, 0);
     assert_eq!((reached.asked.len(), reached.reports.len()), (4, 5));
-    let expected: Vec<_> = (0..5).map(|n| (n, 5, Hindrance::Down)).collect();
+    let expected: Vec<_> = (0..5).map(|n| (n, 5, UnreachableReason::Down)).collect();
     assert_eq!(hindrances(&network, &reached), expected);
     assert!(reached.after < s(1), "{:?}", reached.after);
 }
@@ -98,7 +102,7 @@ fn a_cut_is_found_also_from_its_ends() {
         network.cut.insert((from, to));
         let reached = reach(&mut network, 0);
         assert_eq!(reached.reports.len(), 6, "{from} to {to}: others pass the call and the report on");
-        assert_eq!(hindrances(&network, &reached), [(to, from, Hindrance::Silent)]);
+        assert_eq!(hindrances(&network, &reached), [(to, from, UnreachableReason::Silent)]);
     }
 }
 
@@ -141,12 +145,12 @@ fn calls_are_bounded_and_forgotten() {
     assert_eq!((heard(&network, 0), heard(&network, 1)), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX));
     // Reports of unknown members, and more calls than the limit.
     let by = network.id(1);
-    let report = Report { by, heard: 0, unheard: Vec::new(), more: 0 };
-    let answer = Answer { caller: by, number: 1, report };
-    network.handle(0, Input::Message { from: by, message: Message::Answer(answer) });
+    let report = ReachReport { by, heard: 0, unreachable: Vec::new(), more: 0 };
+    let answer = ReachReply { origin: by, number: 1, report };
+    network.handle(0, Input::Message { from: by, message: Message::ReachReply(answer) });
     let callers = [chinwag_base::Keypair::from_secret([9; 32]).id(), network.id(2)];
-    for (number, caller) in (0..100).flat_map(|n| callers.map(|caller| (n, caller))) {
-        let message = Message::Call(Call { caller, number });
+    for (number, origin) in (0..100).flat_map(|n| callers.map(|origin| (n, origin))) {
+        let message = Message::ReachQuery(ReachQuery { origin, number });
         network.handle(0, Input::Message { from: by, message });
     }
     assert_eq!(

@@ -137,7 +137,7 @@ fn in_a_large_overlay_connections_are_few() {
     let stranger = (1..80).find(|n| !network.membership(0).is_connected(&network.id(*n))).unwrap();
     let peer = network.id(stranger);
     let meets = |n: &Network| n.membership(0).is_connected(&peer);
-    network.handle(0, Input::Wanted { peer });
+    network.handle(0, Input::ConnectionNeeded { peer });
     assert!(network.wait_for(s(2), meets) < s(1));
     network.run(s(50));
     assert!(meets(&network), "it was wanted a minute ago at most");
@@ -196,7 +196,7 @@ fn unused_connections_stay_open_during_a_reach_call() {
     network.config.mesh_max = 5;
     let mut network = network.grow(32, s(30));
     let peer = (1..32).map(|n| network.id(n)).find(|id| !network.membership(0).is_connected(id)).unwrap();
-    network.handle(0, Input::Wanted { peer });
+    network.handle(0, Input::ConnectionNeeded { peer });
     network.run(s(59));
     for request in (0..6).map(chinwag_base::RequestId) {
         network.handle(1, Input::Reach { request });

@@ -44,7 +44,7 @@ impl Entry {
         bytes[..32].copy_from_slice(record.id().as_bytes());
         bytes[32..40].copy_from_slice(&version.generation.get().to_be_bytes());
         bytes[40..].copy_from_slice(&version.incarnation.get().to_be_bytes());
-        let is_unheard = offline_for.is_some() && version.state.is_present();
+        let is_unheard = offline_for.is_some() && version.state.is_online();
         Entry {
             record,
             role,
@@ -129,17 +129,17 @@ impl Entry {
 
     /// Whether the member takes part in the protocol: it is observed, and asked for indirect probes.
     pub(crate) fn is_online(&self) -> bool {
-        self.version.state.is_present() && self.unverified.is_none()
+        self.version.state.is_online() && self.unverified.is_none()
     }
 
     /// Whether the member is offline without having announced a shutdown.
     pub(crate) fn is_down(&self) -> bool {
-        self.version.state == State::Down || self.version.state.is_present() && self.unverified.is_some()
+        self.version.state == State::Down || self.version.state.is_online() && self.unverified.is_some()
     }
 
     /// Whether this node gossips that the member is online.
     fn is_gossiped_online(&self) -> bool {
-        self.version.state.is_present() && !self.is_not_yet_heard()
+        self.version.state.is_online() && !self.is_not_yet_heard()
     }
 
     /// The time for which the member has been offline; `None` if it is online.

@@ -7,8 +7,8 @@ use crate::detector::estimate::{STALL_MEAN_MAX, Stalls};
 use crate::event::Event;
 use crate::message::{Message, Update};
 use crate::timers::Timer;
-use crate::view::record::{Record, Standing};
-use crate::view::rumour::{self, OnSelf};
+use crate::view::record::{AnnouncedState, Record};
+use crate::view::rumour::{self, SelfDecision};
 use crate::view::version::{State, Version};
 use crate::view::{View, merge};
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -30,7 +30,7 @@ const REFUTATION_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) struct LocalMember {
     identity: Identity,
     incarnation: Incarnation,
-    state: Standing,
+    state: AnnouncedState,
     stalls: Stalls,
     /// The mean stall in our newest record.
     stall_mean: Duration,
@@ -49,7 +49,7 @@ impl LocalMember {
         LocalMember {
             identity,
             incarnation: Incarnation::new(1),
-            state: Standing::Alive,
+            state: AnnouncedState::Alive,
             stalls: Stalls::default(),
             stall_mean: Duration::ZERO,
             last_refutation: None,
@@ -132,7 +132,7 @@ impl LocalMember {
         if view.has_stopped() {
             return false;
         }
-        self.state = Standing::Stopped;
+        self.state = AnnouncedState::Stopped;
         self.publish_next(cx, view);
         let peers = cx.peers();
         let peers = if peers.len() <= SHUTDOWN_PEERS_MAX { peers } else { cx.sample(peers, 3) };
@@ -155,7 +155,7 @@ impl LocalMember {
         update: &Update,
     ) -> bool {
         match update {
-            Update::Brief(_) | Update::Claim(_) => self.on_belief(cx, view, from, update.version()),
+            Update::Version(_) | Update::Claim(_) => self.on_belief(cx, view, from, update.version()),
             Update::Record(record) | Update::Offline(record) => {
                 self.on_own_key(cx, record);
                 false
@@ -174,13 +174,15 @@ impl LocalMember {
     ) -> bool {
         self.is_known_to_peers |= belief.generation == self.identity.generation;
         match rumour::on_self(view.own_record().version(), belief) {
-            OnSelf::Ignore => {}
-            OnSelf::Later => {
+            SelfDecision::Ignore => {}
+            SelfDecision::NewerGeneration => {
                 self.newer_generation = self.newer_generation.max(Some(belief));
                 return true;
             }
-            OnSelf::NeverHad => cx.refuse_frame(from, "an accusation of an incarnation that we never had"),
-            OnSelf::Refute => {
+            SelfDecision::UnknownIncarnation => {
+                cx.refuse_frame(from, "an accusation of an incarnation that we never had")
+            }
+            SelfDecision::Refute => {
                 self.accused = Some(belief.incarnation);
                 self.refute(cx, view);
             }
@@ -213,7 +215,7 @@ impl LocalMember {
             return;
         }
         let is_down = |belief: Version| belief.generation == generation && belief.state == State::Down;
-        if self.is_known_to_peers && state.is_present() && !self.newer_generation.is_some_and(is_down) {
+        if self.is_known_to_peers && state.is_online() && !self.newer_generation.is_some_and(is_down) {
             cx.event(Event::Conflict { generation });
         } else {
             cx.event(Event::Outdated { generation });
@@ -222,7 +224,7 @@ impl LocalMember {
 
     /// Sends our record in a frame of its own.
     pub(crate) fn send_record(&self, cx: &mut Context, view: &View, to: NodeId) {
-        cx.send(to, Lane::Gossip, Message::News(vec![Update::Record(view.own_record().clone())]));
+        cx.send(to, Lane::Gossip, Message::Updates(vec![Update::Record(view.own_record().clone())]));
     }
 
     /// Returns our record if it fits into `budget` bytes of an ack. A record with many tags is sent separately instead.

@@ -10,10 +10,10 @@ use crate::detector::links::Links;
 use crate::detector::{PendingClaim, can_check_claim};
 use crate::event::Event;
 use crate::evidence::Evidence;
-use crate::message::{Brief, Claim, Update};
+use crate::message::{Claim, MemberVersion, Update};
 use crate::view::entry::{Entry, Unverified};
 use crate::view::record::{Record, RecordError};
-use crate::view::rumour::{self, OnClaim, OnRecord};
+use crate::view::rumour::{self, ClaimDecision, RecordDecision};
 use crate::view::snapshots::StoredMember;
 use crate::view::version::{State, Version};
 use crate::view::{View, access};
@@ -26,7 +26,7 @@ pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: Nod
     match update {
         Update::Record(new) => record(cx, view, from, new),
         Update::Offline(new) => offline_record(cx, view, from, new),
-        Update::Brief(brief) => return bare_version(cx, view, links, from, brief),
+        Update::Version(brief) => return bare_version(cx, view, links, from, brief),
         Update::Claim(new) => return claim(cx, view, links, from, new),
     }
     false
@@ -37,13 +37,13 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
     let id = record.id();
     let is_same = |entry: &Entry| entry.version() == record.version() && *entry.record() == record;
     match rumour::on_record(view.version(&id), record.version()) {
-        OnRecord::Old => {
+        RecordDecision::Stale => {
             if view.get(&id).is_some_and(|entry| entry.is_not_yet_heard() && is_same(entry)) {
                 confirm_by_peer(cx, view, id);
             }
         }
-        OnRecord::Jump => refuse(cx, from, id, RecordError::Jump),
-        OnRecord::Believe => match verify(cx, view, record) {
+        RecordDecision::TooFarAhead => refuse(cx, from, id, RecordError::Jump),
+        RecordDecision::Accept => match verify(cx, view, record) {
             Ok(record) => accept(cx, view, from, record),
             Err(why) => refuse(cx, from, id, why),
         },
@@ -53,7 +53,7 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
 /// Accepts the record of a member that is offline for the sender, without taking it for a sign of life.
 fn offline_record(cx: &mut Context, view: &mut View, from: NodeId, new: Arc<Record>) {
     let id = new.id();
-    if rumour::on_record(view.version(&id), new.version()) != OnRecord::Believe {
+    if rumour::on_record(view.version(&id), new.version()) != RecordDecision::Accept {
         return;
     }
     // We have evidence of our own about such a member; only a claim can make it offline.
@@ -157,13 +157,19 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
 }
 
 /// Handles a version without its proof. Returns whether the record should be requested.
-fn bare_version(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, heard: Brief) -> bool {
-    let Brief { id, version } = heard;
+fn bare_version(
+    cx: &mut Context,
+    view: &mut View,
+    links: &Links,
+    from: NodeId,
+    heard: MemberVersion,
+) -> bool {
+    let MemberVersion { id, version } = heard;
     let is_wanted = rumour::is_wanted(view.version(&id), version);
     let Some(entry) = view.get(&id).filter(|entry| version.is_same_incarnation(&entry.version())) else {
         return is_wanted;
     };
-    if version >= entry.version() && version.state.is_present() && entry.is_not_yet_heard() {
+    if version >= entry.version() && version.state.is_online() && entry.is_not_yet_heard() {
         confirm_by_peer(cx, view, id);
     }
     // Suspicion and death need a claim, a shutdown needs its signed record.
@@ -174,13 +180,13 @@ fn bare_version(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, 
 fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
     let (id, state) = (claim.id, claim.version().state);
     match rumour::on_claim(view.version(&id), claim.version()) {
-        OnClaim::Ignore => return false,
-        OnClaim::Want => return true,
-        OnClaim::Believe if reject_if_heard(cx, links, from, id, state) => return false,
+        ClaimDecision::Ignore => return false,
+        ClaimDecision::RequestRecord => return true,
+        ClaimDecision::Accept if reject_if_heard(cx, links, from, id, state) => return false,
         // The claim was queued while we stalled and may have been refuted since. If not, the next digest exchange
         // brings it.
-        OnClaim::Believe if state == State::Down && links.are_inconclusive(cx) => return false,
-        OnClaim::Believe => {}
+        ClaimDecision::Accept if state == State::Down && links.are_inconclusive(cx) => return false,
+        ClaimDecision::Accept => {}
     }
     let (by, phi) = (claim.by, f64::from(claim.phi_tenths) / 10.0);
     if state == State::Down && can_check_claim(cx, view, &id) {
@@ -229,7 +235,7 @@ pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, sil
     let Some(entry) = view.get(&id) else { return };
     let (name, incarnation) = (entry.name().clone(), entry.version().incarnation);
     view.set_unverified(&id, Some(Unverified::Silent), cx.now());
-    cx.log_evidence(id, Evidence::GivenUp { silent });
+    cx.log_evidence(id, Evidence::SilenceTimeout { silent });
     cx.event(Event::Down { id, name, incarnation, by: cx.me(), phi, unverified: true });
     cx.effect(Effect::Down { id, was_down: false });
 }
@@ -237,7 +243,7 @@ pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, sil
 /// Marks a member as online if it was down without a verdict. A verdict needs the member's refutation instead.
 pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     if view.set_unverified(&id, None, cx.now()) {
-        report_alive(cx, view, id, Evidence::Answered);
+        report_alive(cx, view, id, Evidence::FrameReceived);
         cx.effect(Effect::BeliefChanged(id));
     }
 }
@@ -245,7 +251,7 @@ pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
 /// Marks a member as online that this node hasn't heard yet, because it is online in a peer's view.
 fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
     if view.set_unverified(&id, None, cx.now()) {
-        report_alive(cx, view, id, Evidence::Vouched);
+        report_alive(cx, view, id, Evidence::ConfirmedByPeer);
         cx.effect(Effect::Online(id));
     }
 }

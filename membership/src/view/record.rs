@@ -20,7 +20,7 @@ pub const INCARNATION_MAX: u64 = 1 << 48;
 
 /// The state that a member can announce for itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Standing {
+pub enum AnnouncedState {
     /// Present.
     Alive,
     /// Shutting down: its silence is no failure.
@@ -39,7 +39,7 @@ pub struct Statement {
     /// Version number of this statement; rises with every change and every refutation.
     pub incarnation: Incarnation,
     /// Present or shutting down.
-    pub standing: Standing,
+    pub state: AnnouncedState,
     /// Display name.
     pub name: Name,
     /// Its listen addresses.
@@ -61,9 +61,9 @@ impl Statement {
         bytes.extend_from_slice(self.id.as_bytes());
         bytes.extend_from_slice(&self.generation.get().to_be_bytes());
         bytes.extend_from_slice(&self.incarnation.get().to_be_bytes());
-        bytes.push(match self.standing {
-            Standing::Alive => 0,
-            Standing::Stopped => 1,
+        bytes.push(match self.state {
+            AnnouncedState::Alive => 0,
+            AnnouncedState::Stopped => 1,
         });
         let mut text = |t: &str| {
             bytes.extend_from_slice(&(t.len() as u32).to_be_bytes());
@@ -133,7 +133,7 @@ impl Record {
         config: &Config,
         me: &Identity,
         incarnation: Incarnation,
-        standing: Standing,
+        state: AnnouncedState,
         stall_mean: Duration,
     ) -> Self {
         Self::sign_statement(
@@ -144,7 +144,7 @@ impl Record {
                 id: me.keypair.id(),
                 generation: me.generation,
                 incarnation,
-                standing,
+                state,
                 name: me.name.clone(),
                 addresses: me.addresses.clone(),
                 tags: me.tags.clone(),
@@ -218,9 +218,9 @@ impl Record {
         Version {
             generation: self.statement.generation,
             incarnation: self.statement.incarnation,
-            state: match self.statement.standing {
-                Standing::Alive => State::Alive,
-                Standing::Stopped => State::Stopped,
+            state: match self.statement.state {
+                AnnouncedState::Alive => State::Alive,
+                AnnouncedState::Stopped => State::Stopped,
             },
         }
     }

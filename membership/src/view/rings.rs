@@ -211,15 +211,15 @@ mod tests {
     #[test]
     fn most_observers_come_just_before_their_subject() {
         let (rings, ids) = rings(200);
-        let (mut found, mut all) = (0, 0);
+        let (mut result, mut all) = (0, 0);
         for subject in &ids {
             let before = predecessors(subject, ids.iter().copied());
             let observers = ids.iter().filter(|id| rings.subjects(**id).contains(subject));
             all += observers.clone().count();
-            found += observers.filter(|id| before.contains(id)).count();
+            result += observers.filter(|id| before.contains(id)).count();
             assert!(before.len() <= RINGS && before.iter().all(|id| rings.subjects(*id).contains(subject)));
         }
-        assert!(found * 100 > all * 95, "{found} of {all}");
+        assert!(result * 100 > all * 95, "{result} of {all}");
     }
 
     #[test]

@@ -20,46 +20,46 @@ use chinwag_base::limits::INCARNATION_STEP_MAX;
 
 /// The decision on a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum OnRecord {
+pub enum RecordDecision {
     /// Ignore it: not newer.
-    Old,
+    Stale,
     /// Refuse it: the incarnation is too far above the known one.
-    Jump,
+    TooFarAhead,
     /// Accept it if the signature is valid: the member is in the view with this belief.
-    Believe,
+    Accept,
 }
 
 /// The decision on a received claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum OnClaim {
+pub enum ClaimDecision {
     /// Ignore it.
     Ignore,
     /// Request the record that it refers to.
-    Want,
+    RequestRecord,
     /// Accept it, unless our own evidence contradicts it.
-    Believe,
+    Accept,
 }
 
 /// The decision on a peer's belief about this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum OnSelf {
+pub enum SelfDecision {
     /// Ignore it: no accusation, outdated, or we have stopped.
     Ignore,
     /// Request the record: it is of a later process life, so another process uses our key.
-    Later,
+    NewerGeneration,
     /// Refuse it: we never had that incarnation. Following it would let one liar raise our incarnation in steps that
     /// peers refuse.
-    NeverHad,
+    UnknownIncarnation,
     /// Refute it.
     Refute,
 }
 
 /// Decides on a record. The caller checks its signature and other bounds before accepting it.
-pub fn on_record(known: Option<Version>, heard: Version) -> OnRecord {
+pub fn on_record(known: Option<Version>, heard: Version) -> RecordDecision {
     match known {
-        Some(version) if version >= heard => OnRecord::Old,
-        Some(version) if is_jump(version, heard) => OnRecord::Jump,
-        _ => OnRecord::Believe,
+        Some(version) if version >= heard => RecordDecision::Stale,
+        Some(version) if is_jump(version, heard) => RecordDecision::TooFarAhead,
+        _ => RecordDecision::Accept,
     }
 }
 
@@ -69,17 +69,17 @@ fn is_jump(known: Version, heard: Version) -> bool {
 }
 
 /// Decides on a claim.
-pub fn on_claim(known: Option<Version>, heard: Version) -> OnClaim {
+pub fn on_claim(known: Option<Version>, heard: Version) -> ClaimDecision {
     match known {
         Some(version) if version.is_same_incarnation(&heard) => {
             if version >= heard {
-                OnClaim::Ignore
+                ClaimDecision::Ignore
             } else {
-                OnClaim::Believe
+                ClaimDecision::Accept
             }
         }
-        _ if is_wanted(known, heard) => OnClaim::Want,
-        _ => OnClaim::Ignore,
+        _ if is_wanted(known, heard) => ClaimDecision::RequestRecord,
+        _ => ClaimDecision::Ignore,
     }
 }
 
@@ -89,19 +89,23 @@ pub fn is_wanted(known: Option<Version>, heard: Version) -> bool {
 }
 
 /// Decides on a peer's belief about this node; `own` is the version of our newest record.
-pub fn on_self(own: Version, heard: Version) -> OnSelf {
+pub fn on_self(own: Version, heard: Version) -> SelfDecision {
     let is_accused = matches!(heard.state, State::Suspect | State::Down);
     if heard.generation != own.generation {
-        return if heard.generation > own.generation { OnSelf::Later } else { OnSelf::Ignore };
+        return if heard.generation > own.generation {
+            SelfDecision::NewerGeneration
+        } else {
+            SelfDecision::Ignore
+        };
     }
     if !is_accused || own.state == State::Stopped {
-        return OnSelf::Ignore;
+        return SelfDecision::Ignore;
     }
     // Only we raise our incarnation, so no peer can have seen a higher one of this process life.
     match heard.incarnation.cmp(&own.incarnation) {
-        std::cmp::Ordering::Less => OnSelf::Ignore,
-        std::cmp::Ordering::Equal => OnSelf::Refute,
-        std::cmp::Ordering::Greater => OnSelf::NeverHad,
+        std::cmp::Ordering::Less => SelfDecision::Ignore,
+        std::cmp::Ordering::Equal => SelfDecision::Refute,
+        std::cmp::Ordering::Greater => SelfDecision::UnknownIncarnation,
     }
 }
 
@@ -122,7 +126,7 @@ mod tests {
     #[test]
     fn an_unknown_member_is_accepted_in_every_state() {
         for state in [State::Alive, State::Stopped] {
-            assert_eq!(on_record(None, v(3, state)), OnRecord::Believe);
+            assert_eq!(on_record(None, v(3, state)), RecordDecision::Accept);
             assert!(is_wanted(None, v(3, state)));
         }
     }
@@ -130,32 +134,32 @@ mod tests {
     #[test]
     fn a_record_may_skip_incarnations_but_not_very_many() {
         let (here, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
-        assert_eq!(on_record(here, v(1 + step, State::Alive)), OnRecord::Believe);
-        assert_eq!(on_record(here, v(2 + step, State::Alive)), OnRecord::Jump);
+        assert_eq!(on_record(here, v(1 + step, State::Alive)), RecordDecision::Accept);
+        assert_eq!(on_record(here, v(2 + step, State::Alive)), RecordDecision::TooFarAhead);
     }
 
     #[test]
     fn a_claim_is_about_the_known_incarnation_or_asks_for_the_record() {
         let here = Some(v(2, State::Suspect));
-        assert_eq!(on_claim(here, v(2, State::Down)), OnClaim::Believe);
-        assert_eq!(on_claim(here, v(2, State::Suspect)), OnClaim::Ignore);
-        assert_eq!(on_claim(here, v(1, State::Down)), OnClaim::Ignore);
-        assert_eq!(on_claim(here, v(3, State::Down)), OnClaim::Want);
-        assert_eq!(on_claim(None, v(1, State::Suspect)), OnClaim::Want);
-        assert_eq!(on_claim(None, v(1, State::Down)), OnClaim::Want);
+        assert_eq!(on_claim(here, v(2, State::Down)), ClaimDecision::Accept);
+        assert_eq!(on_claim(here, v(2, State::Suspect)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(here, v(1, State::Down)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(here, v(3, State::Down)), ClaimDecision::RequestRecord);
+        assert_eq!(on_claim(None, v(1, State::Suspect)), ClaimDecision::RequestRecord);
+        assert_eq!(on_claim(None, v(1, State::Down)), ClaimDecision::RequestRecord);
     }
 
     #[test]
     fn accusations_of_our_current_incarnation_are_refuted() {
         let own = v(2, State::Alive);
-        assert_eq!(on_self(own, v(2, State::Down)), OnSelf::Refute);
-        assert_eq!(on_self(own, v(1, State::Down)), OnSelf::Ignore);
-        assert_eq!(on_self(own, v(3, State::Down)), OnSelf::NeverHad);
-        assert_eq!(on_self(v(2, State::Stopped), v(2, State::Down)), OnSelf::Ignore);
+        assert_eq!(on_self(own, v(2, State::Down)), SelfDecision::Refute);
+        assert_eq!(on_self(own, v(1, State::Down)), SelfDecision::Ignore);
+        assert_eq!(on_self(own, v(3, State::Down)), SelfDecision::UnknownIncarnation);
+        assert_eq!(on_self(v(2, State::Stopped), v(2, State::Down)), SelfDecision::Ignore);
         assert_eq!(refutation(own, Incarnation::new(2)), Some(Incarnation::new(3)));
         assert_eq!(refutation(own, Incarnation::new(1)), None, "a change of ours has refuted it meanwhile");
         let later = Version { generation: Generation::new(2), ..own };
-        assert_eq!(on_self(own, later), OnSelf::Later);
-        assert_eq!(on_self(later, own), OnSelf::Ignore);
+        assert_eq!(on_self(own, later), SelfDecision::NewerGeneration);
+        assert_eq!(on_self(later, own), SelfDecision::Ignore);
     }
 }

@@ -24,7 +24,7 @@ pub enum State {
 
 impl State {
     /// Whether the member takes part: it is observed and asked for verifications.
-    pub const fn is_present(self) -> bool {
+    pub const fn is_online(self) -> bool {
         matches!(self, State::Alive | State::Suspect)
     }
 }

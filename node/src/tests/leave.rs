@@ -25,7 +25,7 @@ impl World {
         self.run(S);
         self.hosts.stop(self.hosts.host_of(&id).unwrap());
         self.links.clear();
-        self.give(peer, Input::Disconnected { peer: id, reason: Lost::Closed });
+        self.give(peer, Input::Disconnected { peer: id, reason: DisconnectCause::Closed });
     }
 
     fn has(&self, id: NodeId, key: &str) -> bool {

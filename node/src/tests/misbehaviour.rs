@@ -53,10 +53,10 @@ impl World {
     }
 
     pub(super) fn send_record_of_member(&mut self, to: NodeId, from: NodeId, record: Record) {
-        let news = chinwag_membership::Message::News(vec![Update::Record(Arc::new(record))]);
+        let updates = chinwag_membership::Message::Updates(vec![Update::Record(Arc::new(record))]);
         self.give(
             to,
-            Input::Frame { from, lane: Lane::Gossip, bytes: wire::encode(&wire::Frame::Membership(news)) },
+            Input::Frame { from, lane: Lane::Gossip, bytes: wire::encode(&wire::Frame::Membership(updates)) },
         );
     }
 
@@ -71,7 +71,7 @@ impl World {
 
     pub(super) fn evict(&mut self, at: NodeId, node: NodeId) {
         self.notify(at, Notice::Eviction(Eviction::by_root(&self.root, node, "x".parse().unwrap(), WALL)));
-        self.give(at, Input::Disconnected { peer: node, reason: Lost::Local });
+        self.give(at, Input::Disconnected { peer: node, reason: DisconnectCause::Local });
     }
 
     pub(super) fn read_key(&self, at: NodeId, key: &str) -> Option<Read> {

@@ -23,7 +23,7 @@ impl World {
 
     fn refused_signatures(&self) -> usize {
         let is_it = |(_, event): &&(NodeId, Event)| {
-            matches!(event, Event::FrameRefused { why: FrameFault::Signature, .. })
+            matches!(event, Event::FrameRefused { why: FrameError::Signature, .. })
         };
         self.events.iter().filter(is_it).count()
     }

@@ -65,7 +65,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     world.hosts.stop(host);
     world.links.retain(|(one, other)| *one != absent && *other != absent);
     for peer in [a, guest] {
-        world.give(peer, Input::Disconnected { peer: absent, reason: Lost::Local });
+        world.give(peer, Input::Disconnected { peer: absent, reason: DisconnectCause::Local });
     }
     world.write(guest, 1, set("k", "v"), Wait::Local);
     world.run(S);

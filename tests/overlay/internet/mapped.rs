@@ -41,7 +41,7 @@ async fn members_of_one_lan_ask_their_router_for_nothing() {
     cyn.kill_9();
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(
-        (gateway.requests().len(), ada.told("knock.sent").len(), bob.told("knock.sent").len()),
+        (gateway.requests().len(), ada.told("holepunch.sent").len(), bob.told("holepunch.sent").len()),
         (0, 0, 0)
     );
     reach_says(&ada, "no member outside this network is connected").await;

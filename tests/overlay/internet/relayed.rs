@@ -68,7 +68,8 @@ async fn a_relayed_connection_becomes_direct_under_load() {
         sleep(Duration::from_secs(3)).await;
     };
     under_load(&[&bob, &cyn], 1_000, upgrade).await;
-    let knocks = [&bob, &cyn].into_iter().flat_map(|host| host.told("knock.sent")).map(|row| row.at_unix_ms);
+    let knocks =
+        [&bob, &cyn].into_iter().flat_map(|host| host.told("holepunch.sent")).map(|row| row.at_unix_ms);
     let direct = bob
         .told("connection.replaced")
         .into_iter()

@@ -541,7 +541,7 @@ mod daemon {
     use super::*;
     use chinwag_base::WallTime;
     use chinwag_daemon::fuzzing;
-    use chinwag_membership::{Standing, StoredMember, StoredMembers};
+    use chinwag_membership::{AnnouncedState, StoredMember, StoredMembers};
 
     pub(super) fn seeds() {
         let grant = samples::grant(2);
@@ -577,7 +577,7 @@ mod daemon {
             let row = chinwag_crdt::Row::Bundle(entry.clone().into());
             choose("rows", &format!("log-{n}"), 0, &codec::encode(&(n as u64 + 1, row)));
         }
-        let record = samples::record(2, 3, 1, Standing::Alive).into();
+        let record = samples::record(2, 3, 1, AnnouncedState::Alive).into();
         let members = vec![StoredMember { record, offline_for: Default::default() }];
         let members = StoredMembers { members, ..Default::default() };
         choose("rows", "members", 1, &codec::encode(&(samples::overlay(), members)));

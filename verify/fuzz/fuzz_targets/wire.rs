@@ -17,7 +17,7 @@ fuzz_target!(|bytes: &[u8]| {
                 assert!(bytes[0] == PROTOCOL_VERSION as u8 && bytes.len() <= 1 + lane.frame_bytes_max());
                 let again = wire::encode(&frame);
                 assert_eq!(wire::decode(lane, &again).as_ref(), Ok(&frame));
-                let _ = (frame.slot(), Lane::ALL.map(|lane| frame.may_travel_on(lane)));
+                let _ = (frame.slot(), Lane::ALL.map(|lane| frame.is_allowed_on(lane)));
                 if let Frame::Membership(message) = &frame {
                     // The envelope has two bytes: the version and the kind.
                     assert!(again.len() - 2 <= message.weight(), "{} {}", again.len(), message.weight());

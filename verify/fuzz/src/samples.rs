@@ -6,7 +6,7 @@ use chinwag_base::{
     Value, WallTime,
 };
 use chinwag_crdt::{Clock, Dot, Effect, Entry, Hlc, Kind, Op, Replica, Run, Term};
-use chinwag_membership::{Record, Standing, Statement};
+use chinwag_membership::{AnnouncedState, Record, Statement};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -60,13 +60,13 @@ fn issue(n: u8) -> Grant {
 }
 
 /// The `n`-th node's record.
-pub fn record(n: u8, generation: u64, incarnation: u64, standing: Standing) -> Record {
+pub fn record(n: u8, generation: u64, incarnation: u64, state: AnnouncedState) -> Record {
     let statement = Statement {
         overlay: overlay(),
         id: id(n),
         generation: Generation::new(generation),
         incarnation: Incarnation::new(incarnation),
-        standing,
+        state,
         name: format!("n{n}").parse().expect("a name"),
         addresses: vec![address(n)],
         tags: BTreeMap::from([("os".to_owned(), "linux".to_owned())]),

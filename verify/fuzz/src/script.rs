@@ -11,11 +11,11 @@ use crate::samples::{self, ME, PEERS};
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Kind, Op, Term, Verifier};
 use chinwag_dht::Input as Dht;
-use chinwag_dht::{RecordOp, Edit, RecordKey};
+use chinwag_dht::{Edit, RecordKey, RecordOp};
 use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Wait;
 use chinwag_membership::Input as Membership;
-use chinwag_membership::{DialFailure, Hello, Lost, Message, Standing, Update};
+use chinwag_membership::{AnnouncedState, DialFailure, DisconnectCause, Hello, Message, Update};
 use chinwag_node::{Config, Identity, Input, Node, Output, Recovered, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub enum Step {
     Connect(u8),
     /// A peer's connection ends.
     Disconnect(u8, u8),
-    /// A peer sends a member record with a valid signature: generation, incarnation and standing.
+    /// A peer sends a member record with a valid signature: generation, incarnation and state.
     Record(u8, u8, u8, u8),
     /// A client writes: operation, key, number of members to wait for.
     Write(u8, u8, u8),
@@ -237,7 +237,12 @@ impl World {
             }
             Step::Connect(n) => self.connect(samples::id(peer(n))),
             Step::Disconnect(n, why) => {
-                let whys = [Lost::Reset, Lost::Closed, Lost::TimedOut, Lost::Local];
+                let whys = [
+                    DisconnectCause::Reset,
+                    DisconnectCause::Closed,
+                    DisconnectCause::TimedOut,
+                    DisconnectCause::Local,
+                ];
                 self.disconnect(samples::id(peer(n)), whys[usize::from(why) % whys.len()]);
             }
             Step::Record(n, generation, incarnation, how) => {
@@ -309,20 +314,20 @@ impl World {
         }
     }
 
-    fn disconnect(&mut self, peer: NodeId, reason: Lost) {
+    fn disconnect(&mut self, peer: NodeId, reason: DisconnectCause) {
         if self.links.remove(&peer) {
             self.handle(Input::Disconnected { peer, reason });
         }
     }
 
     fn record(&mut self, n: u8, generation: u8, incarnation: u8, how: u8) {
-        let standing = if how & 1 == 0 { Standing::Alive } else { Standing::Stopped };
-        let record = samples::record(n, generation.into(), incarnation.into(), standing).into();
+        let state = if how & 1 == 0 { AnnouncedState::Alive } else { AnnouncedState::Stopped };
+        let record = samples::record(n, generation.into(), incarnation.into(), state).into();
         let (lane, message) = if how & 2 == 0 {
             let digest = samples::digest(how);
             (Lane::Bulk, Message::Hello(Hello { record, digest, roll: digest, newcomer: how & 4 == 0 }))
         } else {
-            (Lane::Gossip, Message::News(vec![Update::Record(record)]))
+            (Lane::Gossip, Message::Updates(vec![Update::Record(record)]))
         };
         // A peer may forward the record of another member.
         let from = if how & 8 == 0 { n } else { peer(how >> 4) };
@@ -401,7 +406,7 @@ impl World {
             Output::Send { lane, slot, bytes, .. } => {
                 assert!(!bytes.is_empty() && bytes.len() <= lane.frame_bytes_max());
                 let frame = wire::decode(lane, &bytes).expect("a node's own frame decodes");
-                assert!(frame.may_travel_on(lane) && frame.slot() == slot);
+                assert!(frame.is_allowed_on(lane) && frame.slot() == slot);
                 self.sent.push_front((lane, bytes));
                 self.sent.truncate(ECHOES_MAX);
                 None
@@ -436,7 +441,7 @@ impl World {
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
-                closed.then_some(Input::Disconnected { peer, reason: Lost::Local })
+                closed.then_some(Input::Disconnected { peer, reason: DisconnectCause::Local })
             }
             Output::Reply { request, .. } => {
                 assert!(self.open.remove(&request.0), "one answer for one request");
@@ -451,7 +456,7 @@ impl World {
                 let _ = format!("{event:?}");
                 None
             }
-            Output::Store { .. } | Output::Enrol(_) | Output::Departed => None,
+            Output::Store { .. } | Output::AccessChanged(_) | Output::ShutdownReady => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Real records with real signatures, so that the daemon's own code decides about forgeries.
 
 use chinwag_base::{Generation, Grant, Incarnation, Keypair, OverlayId, PROTOCOL_VERSION, Role};
-use chinwag_membership::{Record, Standing, State, Statement, Version};
+use chinwag_membership::{AnnouncedState, Record, State, Statement, Version};
 use std::collections::BTreeMap;
 
 /// The signer of a record about the subject.
@@ -56,7 +56,11 @@ impl Papers {
             id: self.subject.id(),
             generation: version.generation,
             incarnation: version.incarnation,
-            standing: if version.state == State::Stopped { Standing::Stopped } else { Standing::Alive },
+            state: if version.state == State::Stopped {
+                AnnouncedState::Stopped
+            } else {
+                AnnouncedState::Alive
+            },
             name: "subject".parse().expect("a name, because it is a short word"),
             addresses: Vec::new(),
             tags: BTreeMap::new(),

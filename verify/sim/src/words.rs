@@ -6,7 +6,7 @@ use chinwag_base::NodeId;
 use chinwag_crdt::What;
 use chinwag_dht::Message as Dht;
 use chinwag_gossip::Message as Gossip;
-use chinwag_membership::{Found, Message as Membership, Update};
+use chinwag_membership::{Message as Membership, ProbeResult, Update};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Event, Input};
 
@@ -25,19 +25,19 @@ pub enum Line {
 pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static str> {
     Some(match wire::decode(lane, bytes).ok()? {
         Frame::Membership(message) => match message {
-            Membership::Knock(_) => "knock",
+            Membership::HolePunch(_) => "hole-punch",
             Membership::Ping(_) => "ping",
             Membership::Ack(_) => "ack",
-            Membership::Verify(_) => "verify",
-            Membership::Finding(_) => "finding",
-            Membership::News(_) => "news",
+            Membership::PingReq(_) => "ping-req",
+            Membership::PingReqReply(_) => "ping-req-reply",
+            Membership::Updates(_) => "updates",
             Membership::View(_) => "view",
             Membership::Want(_) => "want",
             Membership::Hello(_) => "hello",
             Membership::Summary(_) => "view-summary",
             Membership::Parts(_) => "parts",
-            Membership::Call(_) => "call",
-            Membership::Answer(_) => "answer",
+            Membership::ReachQuery(_) => "reach-query",
+            Membership::ReachReply(_) => "reach-reply",
             Membership::Notices(_) => "notices",
             Membership::ViewEnd => "view-end",
             Membership::Leaving { .. } => "leaving",
@@ -83,21 +83,21 @@ fn name(world: &World, id: &NodeId) -> String {
 fn of_frame(world: &World, frame: &Frame) -> String {
     match frame {
         Frame::Membership(message) => match message {
-            Membership::Knock(_) => "knock".into(),
+            Membership::HolePunch(_) => "hole-punch".into(),
             Membership::Ping(ping) => format!("ping {}", ping.sequence),
             Membership::Ack(ack) => format!("ack {}", ack.sequence),
-            Membership::Verify(verify) => format!("verify {}", name(world, &verify.subject)),
-            Membership::Finding(finding) => {
-                let found = match finding.found {
-                    Found::Life => "life",
-                    Found::Silent => "silence",
-                    Found::Refused => "refusal",
+            Membership::PingReq(verify) => format!("ping-req {}", name(world, &verify.subject)),
+            Membership::PingReqReply(finding) => {
+                let found = match finding.result {
+                    ProbeResult::Alive => "alive",
+                    ProbeResult::Silent => "silent",
+                    ProbeResult::Refused => "refused",
                 };
-                format!("found {found} at {}", name(world, &finding.subject))
+                format!("ping-req-reply {} {found}", name(world, &finding.subject))
             }
-            Membership::News(updates) | Membership::View(updates) => {
+            Membership::Updates(updates) | Membership::View(updates) => {
                 let told: Vec<String> = updates.iter().map(|update| of_update(world, update)).collect();
-                format!("news {}", told.join(", "))
+                format!("updates {}", told.join(", "))
             }
             Membership::Want(ids) => format!("wants {} records", ids.len()),
             Membership::Hello(_) => "hello".to_owned(),
@@ -106,12 +106,12 @@ fn of_frame(world: &World, frame: &Frame) -> String {
             Membership::ViewEnd => "end of view".to_owned(),
             Membership::Leaving { .. } => "leaving".to_owned(),
             Membership::LeavingAck { is_leaving, .. } => format!("leaving too: {is_leaving}"),
-            Membership::Call(call) => format!("call of {}", name(world, &call.caller)),
+            Membership::ReachQuery(call) => format!("reach query of {}", name(world, &call.origin)),
             Membership::Notices(notices) => {
                 let about: Vec<String> = notices.iter().map(|notice| name(world, &notice.node())).collect();
                 format!("notices about {}", about.join(", "))
             }
-            Membership::Answer(answer) => format!("answer of {}", name(world, &answer.report.by)),
+            Membership::ReachReply(answer) => format!("reach reply of {}", name(world, &answer.report.by)),
         },
         Frame::Gossip(message) => match message {
             Gossip::Push { bundles } | Gossip::Relay { bundles } => {
@@ -143,7 +143,7 @@ fn of_update(world: &World, update: &Update) -> String {
             let version = record.version();
             format!("{} {} {}", name(world, &record.id()), version.state, version.incarnation)
         }
-        Update::Brief(brief) => format!("{} known", name(world, &brief.id)),
+        Update::Version(brief) => format!("{} known", name(world, &brief.id)),
         Update::Offline(record) => format!("offline member {}", name(world, &record.id())),
         Update::Claim(claim) => format!("{} {:?}", name(world, &claim.id), claim.verdict).to_lowercase(),
     }

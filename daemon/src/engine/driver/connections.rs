@@ -7,7 +7,7 @@ use crate::net::nat::{ExternalAddresses, Mapper};
 use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
 use chinwag_base::{Address, Lane, Moment, NodeId, Notice};
-use chinwag_membership::{Input as Membership, Lost, Route};
+use chinwag_membership::{DisconnectCause, Input as Membership, Route};
 use chinwag_node::Input;
 use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
@@ -91,7 +91,7 @@ impl Connections {
             NetEvent::Moved => {
                 reporter.emit(LogEvent::new(Level::Info, "network.changed"));
                 self.mapper.iter().for_each(Mapper::on_moved);
-                return vec![Membership::Moved.into()];
+                return vec![Membership::NetworkChanged.into()];
             }
             NetEvent::Disconnected { peer, reason } => {
                 let path = lock(&self.gauges).connections.remove(&peer);
@@ -99,8 +99,11 @@ impl Connections {
                     LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
                 reporter.emit(closed.with("reason", reason.to_string()));
                 // The end of a circuit is no evidence against the peer: the relay may have closed it.
-                let reason =
-                    if path.is_some_and(|path| path.is_direct()) { lost(&reason) } else { Lost::Local };
+                let reason = if path.is_some_and(|path| path.is_direct()) {
+                    lost(&reason)
+                } else {
+                    DisconnectCause::Local
+                };
                 return vec![Input::Disconnected { peer, reason }];
             }
             NetEvent::DialFailed { peer, why } => {
@@ -199,16 +202,16 @@ fn path_event(name: &'static str, peer: NodeId, path: Path, reporter: &Reporter)
         .with("dialled", path.dialled)
 }
 
-fn lost(reason: &DisconnectReason) -> Lost {
+fn lost(reason: &DisconnectReason) -> DisconnectCause {
     match reason {
-        DisconnectReason::Reset => Lost::Reset,
-        DisconnectReason::ClosedByPeer => Lost::Closed,
-        DisconnectReason::TimedOut => Lost::TimedOut,
+        DisconnectReason::Reset => DisconnectCause::Reset,
+        DisconnectReason::ClosedByPeer => DisconnectCause::Closed,
+        DisconnectReason::TimedOut => DisconnectCause::TimedOut,
         DisconnectReason::ClosedByUs
         | DisconnectReason::Superseded
         | DisconnectReason::Moved
         | DisconnectReason::RelayLost
-        | DisconnectReason::Misbehaved(_) => Lost::Local,
+        | DisconnectReason::Misbehaved(_) => DisconnectCause::Local,
     }
 }
 

@@ -428,7 +428,7 @@ impl Driver {
                     None => return Some(Membership::Stored { serial }.into()),
                 }
             }
-            Output::Enrol(notices) => {
+            Output::AccessChanged(notices) => {
                 let roll = self.node.membership().roll();
                 let evicts = |notice: &Arc<Notice>| {
                     matches!(**notice, Notice::Eviction(_))
@@ -453,7 +453,7 @@ impl Driver {
                 }
             }
             Output::Event(event) => self.on_node_event(&event),
-            Output::Departed => self.exit.has_said_goodbye = true,
+            Output::ShutdownReady => self.exit.has_said_goodbye = true,
         }
         None
     }

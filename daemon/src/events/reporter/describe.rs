@@ -139,8 +139,8 @@ impl<'a> Describer<'a> {
                     .with("why", why.to_string())
             }
             Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
-            Membership::Knocked { peer } => {
-                LogEvent::new(Level::Debug, "knock.sent").with("peer", self.name(peer))
+            Membership::HolePunchRequested { peer } => {
+                LogEvent::new(Level::Debug, "holepunch.sent").with("peer", self.name(peer))
             }
             Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
             Membership::Diverged { peer, digest } => LogEvent::new(Level::Debug, "view.diverged")

@@ -7,7 +7,7 @@ use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};
-use chinwag_membership::Lost;
+use chinwag_membership::DisconnectCause;
 use chinwag_node::{Input, Output};
 use chinwag_world::{Hosts, World as _};
 use std::collections::BTreeSet;
@@ -91,7 +91,10 @@ impl World {
         if self.links.insert((one, other)) {
             // As the transport does when a new connection replaces a half-open one.
             if !self.links.insert((other, one)) {
-                self.handle(other, Input::Disconnected { peer: self.hosts.id(one), reason: Lost::Local });
+                self.handle(
+                    other,
+                    Input::Disconnected { peer: self.hosts.id(one), reason: DisconnectCause::Local },
+                );
             }
             for (host, peer) in [(one, other), (other, one)] {
                 let grant = Box::new(self.hosts.core(peer).unwrap().membership().record().grant().clone());
@@ -181,7 +184,7 @@ impl chinwag_world::World for World {
             Output::Close { peer } => {
                 let was_open = self.links.remove(&(host, self.hosts.host_of(&peer).unwrap()));
                 if was_open {
-                    self.feed(host, Input::Disconnected { peer, reason: Lost::Local });
+                    self.feed(host, Input::Disconnected { peer, reason: DisconnectCause::Local });
                 }
             }
             Output::Event(event) => {

@@ -94,7 +94,7 @@ fn lacks_direct(membership: &Membership, external_addresses: &ExternalAddresses)
     let is_cut_off = || !membership.connected().any(|peer| membership.route(&peer) == Some(Route::Internet));
     remote.map(|record| record.id()).any(|id| match membership.route(&id) {
         Some(route) => matches!(route, Route::Relay(_)),
-        None => membership.is_dialled(&id) && (is_cut_off() || membership.is_alive(&id)),
+        None => membership.should_dial(&id) && (is_cut_off() || membership.is_alive(&id)),
     })
 }
 

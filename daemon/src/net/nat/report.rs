@@ -39,13 +39,13 @@ impl Report {
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = reporter.name(&member.id);
             report.has_open_member |=
-                member.state.is_present() && member.addresses.iter().any(Address::is_open);
+                member.state.is_online() && member.addresses.iter().any(Address::is_open);
             match membership.route(&member.id) {
                 Some(Route::Relay(relay)) => {
                     report.relayed.entry(reporter.name(&relay)).or_default().push(name)
                 }
                 None if report.external_addresses.is_remote(&member.addresses) => match member.state {
-                    State::Alive if membership.is_dialled(&member.id) => report.unreachable.push(name),
+                    State::Alive if membership.should_dial(&member.id) => report.unreachable.push(name),
                     state => report.has_down_member |= state == State::Down,
                 },
                 _ => {}

@@ -285,7 +285,7 @@ mod tests {
             let event = NetEvent::Connected {
                 peer: peer.id(),
                 path: crate::net::transport::Path {
-                    route: chinwag_membership::Route::Near,
+                    route: chinwag_membership::Route::Local,
                     address,
                     dialled: true,
                 },

@@ -192,7 +192,7 @@ impl Lanes {
         }
         let (relay, address) = (relay_of(address), from_multiaddr(address));
         let is_far = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
-        let route = relay.map_or(if is_far { Route::Internet } else { Route::Near }, Route::Relay);
+        let route = relay.map_or(if is_far { Route::Internet } else { Route::Local }, Route::Relay);
         let path = Path { route, address, dialled };
         let (connection, own_instance) = (Connection::new(), handshake.own_instance);
         let link = Link::new(id, connection.clone(), path, handshake);

@@ -16,7 +16,8 @@ use super::options::{Delivery, Setting};
 use super::{Overlay, Suspicions, Traffic};
 use chinwag_base::{Lane, Moment, NodeId};
 use chinwag_membership::{
-    Config, DialFailure, Event, Input, Lost, Membership, Message, Output, RecordPool, StoredMembers,
+    Config, DialFailure, DisconnectCause, Event, Input, Membership, Message, Output, RecordPool,
+    StoredMembers,
 };
 use chinwag_world::{Due, Hosts};
 use rand::RngExt as _;
@@ -67,7 +68,7 @@ pub enum Arrival {
     /// A peer has connected.
     Dial { from: usize, dial: u64 },
     /// A connection has ended.
-    Ended { peer: usize, connection: u64, reason: Lost },
+    Ended { peer: usize, connection: u64, reason: DisconnectCause },
     /// A dial has failed.
     DialFailed { peer: usize, dial: u64, why: DialFailure },
     /// A check whether the connection has been idle for too long.
@@ -176,7 +177,7 @@ impl Overlay for Chinwag {
                 member,
                 peer,
                 Lane::Bulk,
-                Arrival::Ended { peer: member, connection, reason: Lost::Reset },
+                Arrival::Ended { peer: member, connection, reason: DisconnectCause::Reset },
             );
         }
         self.nodes[member].ends.clear();
@@ -267,8 +268,8 @@ impl chinwag_world::World for Chinwag {
             Output::Close { peer } => self.close(n, peer),
             Output::Event(event) => self.note(n, &event),
             Output::Store { .. }
-            | Output::Enrol(_)
-            | Output::Departed
+            | Output::AccessChanged(_)
+            | Output::ShutdownReady
             | Output::Reply { .. } => {}
         }
     }

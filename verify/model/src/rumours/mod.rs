@@ -35,7 +35,7 @@ pub mod state;
 
 use crate::papers::Papers;
 use chinwag_base::{Generation, Incarnation};
-use chinwag_membership::rumour::{OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{ClaimDecision, RecordDecision, SelfDecision};
 use chinwag_membership::{State, Version};
 use rules::Rules;
 use state::{Message, Observer, Run, Subject};
@@ -113,23 +113,23 @@ impl<R: Rules> Overlay<R> {
             Message::Record { version, signer } => {
                 let is_genuine = self.papers.are_accepted(version, signer);
                 match self.rules.on_record(observer.known, version) {
-                    OnRecord::Old | OnRecord::Jump => {}
+                    RecordDecision::Stale | RecordDecision::TooFarAhead => {}
                     _ if !self.rules.accepts(is_genuine) => {}
-                    OnRecord::Believe => observer.believe(Some(version)),
+                    RecordDecision::Accept => observer.believe(Some(version)),
                 }
             }
             Message::Claim(version) => match self.rules.on_claim(observer.known, version) {
                 // If the requested record exists, it is in the network and may be delivered.
-                OnClaim::Ignore | OnClaim::Want => {}
-                OnClaim::Believe => observer.believe(Some(version)),
+                ClaimDecision::Ignore | ClaimDecision::RequestRecord => {}
+                ClaimDecision::Accept => observer.believe(Some(version)),
             },
         }
     }
 
     fn hear(&self, subject: &mut Subject, heard: Version) {
         match self.rules.on_self(subject.own, heard) {
-            OnSelf::Ignore | OnSelf::Later | OnSelf::NeverHad => {}
-            OnSelf::Refute => subject.accused = Some(heard.incarnation),
+            SelfDecision::Ignore | SelfDecision::NewerGeneration | SelfDecision::UnknownIncarnation => {}
+            SelfDecision::Refute => subject.accused = Some(heard.incarnation),
         }
     }
 
@@ -201,7 +201,7 @@ impl<R: Rules> Model for Overlay<R> {
             Action::Deliver(at, message) => self.deliver(&mut run.observers[at], message),
             Action::Accuse(at, state) => {
                 let known = run.observers[at].known?;
-                if !known.state.is_present() || known.state >= state {
+                if !known.state.is_online() || known.state >= state {
                     return None;
                 }
                 run.accusations += 1;

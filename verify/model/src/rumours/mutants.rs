@@ -2,7 +2,7 @@
 
 use super::rules::Rules;
 use chinwag_base::{Generation, Incarnation};
-use chinwag_membership::rumour::{self, OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{self, ClaimDecision, RecordDecision, SelfDecision};
 use chinwag_membership::{State, Version};
 
 /// At equal incarnation, alive overrides suspect.
@@ -10,10 +10,10 @@ use chinwag_membership::{State, Version};
 pub struct AliveOverridesSuspect;
 
 impl Rules for AliveOverridesSuspect {
-    fn on_record(&self, known: Option<Version>, heard: Version) -> OnRecord {
+    fn on_record(&self, known: Option<Version>, heard: Version) -> RecordDecision {
         match known {
             Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
-                OnRecord::Believe
+                RecordDecision::Accept
             }
             _ => rumour::on_record(known, heard),
         }
@@ -55,9 +55,9 @@ impl Rules for SameIncarnationRefutes {
 pub struct ClaimsSkipAhead;
 
 impl Rules for ClaimsSkipAhead {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
         match (known, rumour::on_claim(known, heard)) {
-            (Some(_), OnClaim::Want) => OnClaim::Believe,
+            (Some(_), ClaimDecision::RequestRecord) => ClaimDecision::Accept,
             (_, decided) => decided,
         }
     }
@@ -68,9 +68,9 @@ impl Rules for ClaimsSkipAhead {
 pub struct OldClaimsCount;
 
 impl Rules for OldClaimsCount {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
         match known {
-            Some(version) if heard.incarnation < version.incarnation => OnClaim::Believe,
+            Some(version) if heard.incarnation < version.incarnation => ClaimDecision::Accept,
             _ => rumour::on_claim(known, heard),
         }
     }
@@ -81,10 +81,10 @@ impl Rules for OldClaimsCount {
 pub struct FirstAccusationStays;
 
 impl Rules for FirstAccusationStays {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
         match known {
             Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
-                OnClaim::Ignore
+                ClaimDecision::Ignore
             }
             _ => rumour::on_claim(known, heard),
         }
@@ -96,10 +96,10 @@ impl Rules for FirstAccusationStays {
 pub struct SuspectOverridesStopped;
 
 impl Rules for SuspectOverridesStopped {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
         match known {
             Some(version) if version.state == State::Stopped && version.is_same_incarnation(&heard) => {
-                OnClaim::Believe
+                ClaimDecision::Accept
             }
             _ => rumour::on_claim(known, heard),
         }
@@ -111,9 +111,9 @@ impl Rules for SuspectOverridesStopped {
 pub struct LiarsAreFollowed;
 
 impl Rules for LiarsAreFollowed {
-    fn on_self(&self, own: Version, heard: Version) -> OnSelf {
+    fn on_self(&self, own: Version, heard: Version) -> SelfDecision {
         match rumour::on_self(own, heard) {
-            OnSelf::NeverHad => OnSelf::Refute,
+            SelfDecision::UnknownIncarnation => SelfDecision::Refute,
             decided => decided,
         }
     }

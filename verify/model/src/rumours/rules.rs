@@ -2,12 +2,12 @@
 
 use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::Version;
-use chinwag_membership::rumour::{self, OnClaim, OnRecord, OnSelf};
+use chinwag_membership::rumour::{self, ClaimDecision, RecordDecision, SelfDecision};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
     /// Decides on a record.
-    fn on_record(&self, known: Option<Version>, heard: Version) -> OnRecord {
+    fn on_record(&self, known: Option<Version>, heard: Version) -> RecordDecision {
         rumour::on_record(known, heard)
     }
 
@@ -17,12 +17,12 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// Decides on a claim.
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> OnClaim {
+    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
         rumour::on_claim(known, heard)
     }
 
     /// Decides on a belief about the member itself.
-    fn on_self(&self, own: Version, heard: Version) -> OnSelf {
+    fn on_self(&self, own: Version, heard: Version) -> SelfDecision {
         rumour::on_self(own, heard)
     }
 

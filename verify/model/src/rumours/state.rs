@@ -69,14 +69,14 @@ impl Observer {
     pub(crate) fn believe(&mut self, known: Option<Version>) {
         self.known = known;
         self.peak = self.peak.max(known);
-        if let Some(version) = known.filter(|version| !version.state.is_present()) {
+        if let Some(version) = known.filter(|version| !version.state.is_online()) {
             self.gone = self.gone.max(Some(version));
         }
     }
 
     /// Whether it considers the subject present.
     pub(crate) fn is_here(&self) -> bool {
-        matches!(self.known, Some(version) if version.state.is_present())
+        matches!(self.known, Some(version) if version.state.is_online())
     }
 
     /// Whether the subject is absent, or present at a later incarnation or generation than `before`.

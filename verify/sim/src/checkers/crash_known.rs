@@ -240,7 +240,7 @@ impl CrashKnown {
             if self.has_met && !matches!(state, Some(State::Alive | State::Suspect)) {
                 wrong.push(format!("{host} considers {about} {shown}, but it runs"));
             }
-        } else if state.is_some_and(State::is_present) {
+        } else if state.is_some_and(State::is_online) {
             let patience = self.patience.crash_known;
             // A host that was cut off or has just started gets the full time from then on.
             let is_excused = self.faults.is_cut(now, patience)

@@ -13,7 +13,7 @@ use chinwag_base::{Generation, Lane, NodeId};
 use chinwag_crdt::{Bundle, Checkpoint, Dot, Dots, Entry, Op, Signer};
 use chinwag_gossip::Message as Gossip;
 use chinwag_membership::{
-    Event as Membership, Finding, Found, Message, Profile, Record, Statement, Update, Verify,
+    Event as Membership, Message, PingReq, PingReqReply, ProbeResult, Profile, Record, Statement, Update,
 };
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Config, Event, Input, Output, Recovered, Reply};
@@ -342,17 +342,17 @@ impl Saboteur for Hasty {
     }
 
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        finds(Found::Refused, output)
+        finds(ProbeResult::Refused, output)
     }
 }
 
 /// Replaces the result of every finding.
-fn finds(found: Found, mut output: Output) -> Vec<Output> {
+fn finds(found: ProbeResult, mut output: Output) -> Vec<Output> {
     if let Output::Send { lane: lane @ Lane::Probe, bytes, .. } = &mut output
-        && let Ok(Frame::Membership(Message::Finding(mut finding))) = wire::decode(*lane, bytes)
+        && let Ok(Frame::Membership(Message::PingReqReply(mut finding))) = wire::decode(*lane, bytes)
     {
-        finding.found = found;
-        *bytes = wire::encode(&Frame::Membership(Message::Finding(finding)));
+        finding.result = found;
+        *bytes = wire::encode(&Frame::Membership(Message::PingReqReply(finding)));
     }
     vec![output]
 }
@@ -375,7 +375,7 @@ struct NobodyDies;
 
 impl Saboteur for NobodyDies {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        finds(Found::Life, output)
+        finds(ProbeResult::Alive, output)
     }
 }
 
@@ -395,13 +395,13 @@ fn an_undetected_crash_is_reported() {
 /// Convicts without verification: every request is answered at once with silence.
 #[derive(Default)]
 struct ConvictsAlone {
-    asked: BTreeMap<Host, Vec<(NodeId, Verify)>>,
+    asked: BTreeMap<Host, Vec<(NodeId, PingReq)>>,
 }
 
 impl Saboteur for ConvictsAlone {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Input::Frame { from, lane: lane @ Lane::Probe, bytes } = &input
-            && let Ok(Frame::Membership(Message::Verify(verify))) = wire::decode(*lane, bytes)
+            && let Ok(Frame::Membership(Message::PingReq(verify))) = wire::decode(*lane, bytes)
         {
             self.asked.entry(host).or_default().push((*from, verify));
         }
@@ -409,9 +409,10 @@ impl Saboteur for ConvictsAlone {
     }
 
     fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
-        let found = Found::Silent;
-        let answer = |(to, Verify { subject, nonce })| {
-            let frame = Frame::Membership(Message::Finding(Finding { subject, nonce, found }));
+        let found = ProbeResult::Silent;
+        let answer = |(to, PingReq { subject, nonce })| {
+            let frame =
+                Frame::Membership(Message::PingReqReply(PingReqReply { subject, nonce, result: found }));
             Output::Send { to, lane: Lane::Probe, slot: frame.slot(), bytes: wire::encode(&frame) }
         };
         let asked = self.asked.remove(&host).unwrap_or_default();
@@ -444,9 +445,9 @@ impl Saboteur for HidesItsStalls {
             && let Ok(Frame::Membership(mut message)) = wire::decode(*lane, bytes)
         {
             let told = match &mut message {
-                Message::Ping(ping) => &mut ping.news,
-                Message::Ack(ack) => &mut ack.news,
-                Message::News(news) | Message::View(news) => news,
+                Message::Ping(ping) => &mut ping.updates,
+                Message::Ack(ack) => &mut ack.updates,
+                Message::Updates(updates) | Message::View(updates) => updates,
                 _ => return vec![output],
             };
             let key = keypair(host);

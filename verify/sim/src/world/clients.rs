@@ -10,8 +10,8 @@ use chinwag_crdt::{Dot, Kind, Op, Read, Term};
 use chinwag_dht::{Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
-use chinwag_membership::Reply::Reached;
-use chinwag_membership::{Hindrance, Unheard};
+use chinwag_membership::Reply::Reach;
+use chinwag_membership::{UnreachablePeer, UnreachableReason};
 use chinwag_node::{Input, Node, Reply};
 use rand::RngExt;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ impl World {
                 self.observe(Fact::Answered { request, answer: Answer::Refused });
             }
             (Open::Leave(leaving), Reply::Left(result)) => self.leave_answered(host, leaving, result),
-            (Open::Reach { running }, Reply::Membership(Reached(Some(reached)))) => {
+            (Open::Reach { running }, Reply::Membership(Reach(Some(reached)))) => {
                 self.called(host, running, &reached)
             }
             (Open::Await { request, token }, Reply::Visible(Some(told))) => {
@@ -196,12 +196,14 @@ impl World {
         self.give(host, chinwag_membership::Input::Reach { request: RequestId(number) });
     }
 
-    fn called(&mut self, host: Host, running: usize, reached: &chinwag_membership::Reached) {
+    fn called(&mut self, host: Host, running: usize, reached: &chinwag_membership::ReachResult) {
         let runs = |id: &NodeId| self.host_of(id).is_some_and(|host| self.machines[host.index()].runs());
         let answered = reached.reports.len();
-        let unheard = reached.reports.iter().flat_map(|(report, _)| &report.unheard);
+        let unheard = reached.reports.iter().flat_map(|(report, _)| &report.unreachable);
         // With datagram loss, all pings to a peer may be lost.
-        let counts = |unheard: &&Unheard| unheard.why != Hindrance::Silent || self.plan.network.loss == 0.0;
+        let counts = |unheard: &&UnreachablePeer| {
+            unheard.why != UnreachableReason::Silent || self.plan.network.loss == 0.0
+        };
         let unheard = unheard.filter(|unheard| runs(&unheard.id)).filter(counts).count();
         self.observe(Fact::Called { host, running, answered, unheard });
     }

@@ -76,7 +76,7 @@ impl World {
             }
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
-            E::Knocked { .. } => self.count("knocks"),
+            E::HolePunchRequested { .. } => self.count("hole punches"),
             E::Denied { .. } => self.count("denied"),
             E::Diverged { .. } => self.count("view_reconciliations"),
         }

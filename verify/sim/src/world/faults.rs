@@ -9,7 +9,7 @@ use crate::plan::{Action, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{IndexEntry, RecordKey};
-use chinwag_membership::Lost;
+use chinwag_membership::DisconnectCause;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -189,9 +189,13 @@ impl World {
         self.observe(Fact::Stopped { host, how });
         for link in links.into_values() {
             match (how, self.plan.network.transport) {
-                (Stop::Clean, _) => self.tell_lost(link.connection, 1 - link.end, Lost::Closed),
+                (Stop::Clean, _) => self.tell_lost(link.connection, 1 - link.end, DisconnectCause::Closed),
                 (Stop::Killed, Transport::Tcp | Transport::Datagrams) => {
-                    let reason = if self.rng.random_bool(0.5) { Lost::Reset } else { Lost::Closed };
+                    let reason = if self.rng.random_bool(0.5) {
+                        DisconnectCause::Reset
+                    } else {
+                        DisconnectCause::Closed
+                    };
                     self.tell_lost(link.connection, 1 - link.end, reason);
                 }
                 (Stop::Killed, Transport::Quic) | (Stop::PowerCut, _) => self.expect_idle(link.connection),
@@ -214,7 +218,7 @@ impl World {
         };
         let stale: Vec<_> = self.hosts().filter_map(|peer| with_old(&peer)).collect();
         for (connection, end) in stale {
-            self.tell_lost(connection, end, Lost::Reset);
+            self.tell_lost(connection, end, DisconnectCause::Reset);
         }
     }
 
@@ -271,7 +275,7 @@ impl World {
         let Some(link) = self.machines[one.index()].links.get(&other).copied() else { return };
         self.count("resets");
         for to in [0, 1] {
-            self.tell_lost(link.connection, to, Lost::Reset);
+            self.tell_lost(link.connection, to, DisconnectCause::Reset);
         }
     }
 

@@ -5,7 +5,7 @@ use chinwag_base::Lane;
 use chinwag_crdt::{Checkpoint, Row};
 use chinwag_dht::{Change, Id, LoadId};
 use chinwag_gossip::BatchId;
-use chinwag_membership::{DialFailure, Lost};
+use chinwag_membership::{DialFailure, DisconnectCause};
 
 /// The number of a process life, over all hosts of a run.
 pub(crate) type Life = u32;
@@ -44,7 +44,7 @@ pub(crate) enum Happening {
     /// A dial failed.
     DialFailed { host: Host, life: Life, peer: Host, dial: u64, why: DialFailure },
     /// A connection ended; informs the end `to`.
-    Lost { connection: ConnectionId, to: u8, reason: Lost },
+    Lost { connection: ConnectionId, to: u8, reason: DisconnectCause },
     /// Checks a connection that may have been idle for too long.
     Idle { connection: ConnectionId },
     /// A log batch was written.

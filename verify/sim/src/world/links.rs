@@ -12,7 +12,7 @@ use crate::observation::{Fact, Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
 use chinwag_base::{Lane, NodeId};
-use chinwag_membership::{DialFailure, Lost};
+use chinwag_membership::{DialFailure, DisconnectCause};
 use chinwag_node::{Input, Node};
 use std::time::Duration;
 
@@ -155,7 +155,7 @@ impl World {
             match before {
                 Some(before) if before.peer_life == peer_life => {}
                 Some(_) => {
-                    told.push((host, Input::Disconnected { peer, reason: Lost::Local }));
+                    told.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
                     told.push((host, Input::Connected { peer, grant }));
                 }
                 None => told.push((host, Input::Connected { peer, grant })),
@@ -182,14 +182,14 @@ impl World {
         let Some(peer) = self.host_of(&peer) else { return };
         self.machines[host.index()].dials.remove(&peer);
         let Some(link) = self.machines[host.index()].links.remove(&peer) else { return };
-        self.tell_lost(link.connection, 1 - link.end, Lost::Closed);
+        self.tell_lost(link.connection, 1 - link.end, DisconnectCause::Closed);
         let peer = self.id_of(peer);
-        self.give(host, Input::Disconnected { peer, reason: Lost::Local });
+        self.give(host, Input::Disconnected { peer, reason: DisconnectCause::Local });
         self.forget_connection(link.connection);
     }
 
     /// Notifies the other end of a closed connection. If the link is cut, it times out instead.
-    pub(crate) fn tell_lost(&mut self, id: ConnectionId, to: u8, reason: Lost) {
+    pub(crate) fn tell_lost(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
         let Some(connection) = self.network.get(id) else { return };
         let (host, from) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
         if self.network.is_cut(from, host) {
@@ -200,7 +200,7 @@ impl World {
         }
     }
 
-    pub(crate) fn on_lost(&mut self, id: ConnectionId, to: u8, reason: Lost) {
+    pub(crate) fn on_lost(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
         let Some((host, peer)) = self.ends(id, to) else { return };
         if self.machines[host.index()].links.get(&peer).is_none_or(|link| link.connection != id) {
             return;
@@ -233,7 +233,7 @@ impl World {
             let gone = !self.is_alive(peer, lives[1 - to as usize])
                 || self.machines[peer.index()].links.get(&host).is_none_or(|link| link.connection != id);
             if gone || self.is_silent_since(peer, host, since) || self.is_silent_since(host, peer, since) {
-                self.on_lost(id, to, Lost::TimedOut);
+                self.on_lost(id, to, DisconnectCause::TimedOut);
             }
         }
     }

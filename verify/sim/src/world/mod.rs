@@ -624,10 +624,10 @@ impl World {
                 let at = self.now + self.fsync(host);
                 self.queue.put(at, Happening::MembersStored { host, life, serial });
             }
-            Output::Enrol(_) => self.follow_roll(host, node.membership().roll()),
+            Output::AccessChanged(_) => self.follow_roll(host, node.membership().roll()),
             Output::Reply { request, reply } => self.answered(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
-            Output::Departed => {
+            Output::ShutdownReady => {
                 // Queued frames are still sent.
                 let at = self.now + Duration::from_millis(100);
                 self.queue.put(at, Happening::Gone(host, life));

@@ -6,7 +6,7 @@
 use super::World;
 use super::machine::{Link, Run};
 use crate::observation::{Fact, Host};
-use chinwag_membership::Lost;
+use chinwag_membership::DisconnectCause;
 use rand::RngExt;
 use std::time::Duration;
 
@@ -22,7 +22,9 @@ impl World {
         for host in self.hosts() {
             self.machines[host.index()].skip(time);
             let links: Vec<Link> = self.machines[host.index()].links.values().copied().collect();
-            links.into_iter().for_each(|link| self.on_lost(link.connection, link.end, Lost::TimedOut));
+            links
+                .into_iter()
+                .for_each(|link| self.on_lost(link.connection, link.end, DisconnectCause::TimedOut));
         }
         sleepers.into_iter().for_each(|host| self.wake(host));
     }

@@ -9,7 +9,7 @@ use super::{Arrival, Chinwag};
 use crate::membership::network::first_retry_after;
 use crate::membership::options::Delivery;
 use chinwag_base::{Lane, Moment, NodeId};
-use chinwag_membership::{DialFailure, Input, Lost};
+use chinwag_membership::{DialFailure, DisconnectCause, Input};
 use std::time::Duration;
 
 /// Time limit for a dial.
@@ -78,13 +78,13 @@ impl Chinwag {
     pub(super) fn close(&mut self, n: usize, peer: NodeId) {
         let Some(to) = self.hosts.host_of(&peer) else { return };
         let Some(connection) = self.nodes[n].ends.get(&to).map(|end| end.connection) else { return };
-        self.post(n, to, Lane::Bulk, Arrival::Ended { peer: n, connection, reason: Lost::Closed });
+        self.post(n, to, Lane::Bulk, Arrival::Ended { peer: n, connection, reason: DisconnectCause::Closed });
         self.nodes[n].ends.remove(&to);
-        self.input(n, Input::Disconnected { peer, reason: Lost::Local });
+        self.input(n, Input::Disconnected { peer, reason: DisconnectCause::Local });
     }
 
     /// Ends a connection, because of the other end or of silence.
-    pub(super) fn end(&mut self, n: usize, peer: usize, connection: u64, reason: Lost) {
+    pub(super) fn end(&mut self, n: usize, peer: usize, connection: u64, reason: DisconnectCause) {
         if self.nodes[n].ends.get(&peer).is_some_and(|end| end.connection == connection) {
             self.nodes[n].ends.remove(&peer);
             let peer = self.id(peer);

@@ -2,7 +2,7 @@
 
 use super::{Arrival, Chinwag};
 use chinwag_base::{Lane, NodeId};
-use chinwag_membership::{Input, Lost, Message};
+use chinwag_membership::{DisconnectCause, Input, Message};
 use chinwag_node::wire::{self, Frame};
 use std::time::Instant;
 
@@ -31,7 +31,7 @@ impl Chinwag {
                     self.receive(from, to, *message, bytes);
                 } else if self.nodes[from].ends.get(&to).is_some_and(|end| end.connection == connection) {
                     // A frame on a connection that this end doesn't have is answered with its end.
-                    let ended = Arrival::Ended { peer: to, connection, reason: Lost::Closed };
+                    let ended = Arrival::Ended { peer: to, connection, reason: DisconnectCause::Closed };
                     self.post(to, from, Lane::Bulk, ended);
                 }
             }
@@ -47,7 +47,7 @@ impl Chinwag {
             Arrival::Idle { peer, connection } => {
                 let silent = self.network.is_cut(peer, to) || self.nodes[peer].has_vanished;
                 if silent {
-                    self.end(to, peer, connection, Lost::TimedOut);
+                    self.end(to, peer, connection, DisconnectCause::TimedOut);
                 }
             }
         }
