@@ -39,7 +39,7 @@ impl Profile {
         })
     }
 
-    /// Time between pushes while news is hot.
+    /// Time between pushes while updates are queued.
     pub const fn push_interval(self) -> Duration {
         Duration::from_millis(match self {
             Profile::Fast => 50,
@@ -47,7 +47,7 @@ impl Profile {
         })
     }
 
-    /// The retransmission time-out for a peer without a measured round trip.
+    /// The retransmission timeout for a peer without a measured round trip.
     pub const fn rto_initial(self) -> Duration {
         Duration::from_millis(match self {
             Profile::Fast => 200,
@@ -62,15 +62,15 @@ impl Profile {
 pub struct Config {
     /// The overlay; records of others are refused.
     pub overlay: OverlayId,
-    /// Timings.
+    /// The timings of the failure detector.
     pub profile: Profile,
     /// Suspicion threshold for phi: 1 means one false suspicion in ten.
     pub phi_suspect: f64,
     /// Verdict threshold for phi: 8 means one false verdict in 10^8.
     pub phi_down: f64,
-    /// How long a member must be offline until it is dialled rarely.
+    /// Offline time after which a member is dialled rarely.
     pub long_absence: Duration,
-    /// Minimum silence after which a member counts as down without NACKs, when too few verifiers exist.
+    /// Minimum silence after which a member counts as down without NACKs, when too few indirect probers exist.
     pub silence_min: Duration,
     /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections.
     pub mesh_max: usize,
@@ -106,7 +106,7 @@ pub struct Identity {
     pub grant: Grant,
     /// Display name.
     pub name: Name,
-    /// Generation of this process life; higher than any earlier one.
+    /// Generation of this process; higher than any earlier one.
     pub generation: Generation,
     /// Known listen addresses. [`crate::Input::Addresses`] changes them.
     pub addresses: Vec<Address>,

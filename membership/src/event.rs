@@ -17,7 +17,7 @@ pub enum Event {
         /// Its incarnation.
         incarnation: Incarnation,
     },
-    /// The tags of a present member changed.
+    /// The tags of an online member changed.
     Tagged {
         /// The member.
         id: NodeId,
@@ -26,7 +26,7 @@ pub enum Event {
         /// Its tags.
         tags: Tags,
     },
-    /// A member doesn't answer us, and at least one verifier couldn't reach it either.
+    /// A member doesn't answer us, and at least one indirect prober couldn't reach it either.
     Suspect {
         /// The member.
         id: NodeId,
@@ -51,24 +51,24 @@ pub enum Event {
         by: NodeId,
         /// Phi of the verdict.
         phi: f64,
-        /// Decided by silence alone, because too few verifiers exist. This belief is not gossiped.
+        /// Decided by silence alone, because too few indirect probers exist. This belief is not gossiped.
         unverified: bool,
     },
-    /// A member said goodbye. It stays a member.
+    /// A member has announced its shutdown. It stays a member.
     Stopped {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
     },
-    /// A member, or this node, has left the overlay for good.
+    /// A member, or this node, has left the overlay permanently.
     Left {
         /// The member.
         id: NodeId,
         /// Its name.
         name: Name,
     },
-    /// A guest's grant has ended by this node's clock. It is a member again if an admin prolongs it.
+    /// A guest's grant has expired by this node's clock. It is a member again if an admin prolongs it.
     Expired {
         /// The guest.
         id: NodeId,
@@ -84,7 +84,7 @@ pub enum Event {
         /// Its new role.
         role: Role,
     },
-    /// A member, or this node, is out of the overlay for good.
+    /// A member, or this node, is evicted from the overlay.
     Evicted {
         /// The member.
         id: NodeId,
@@ -117,8 +117,9 @@ pub enum Event {
         /// Its generation.
         generation: Generation,
     },
-    /// Peers remember a higher generation from an earlier process with our key, and ignore this one: the home was restored
-    /// after that process had run with its clock ahead, or our clock is behind. The node must restart above it.
+    /// Peers remember a higher generation from an earlier process with our key, and ignore this one: the data
+    /// directory was restored after that process had run with its clock ahead, or our clock is behind.
+    /// The node must restart above it.
     Outdated {
         /// The remembered generation.
         generation: Generation,
@@ -151,7 +152,7 @@ pub enum Event {
         /// The reason that the peer sent.
         why: String,
     },
-    /// Our view differs from a peer's although no news is in flight: reconciliation starts.
+    /// Our view differs from a peer's although no update is in flight: reconciliation starts.
     Diverged {
         /// The peer.
         peer: NodeId,

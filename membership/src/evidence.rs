@@ -12,20 +12,20 @@ use std::time::Duration;
 /// One piece of evidence for or against a member.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Evidence {
-    /// It missed the time-out of a ping. This alone causes no suspicion.
+    /// A ping to the member timed out. This alone causes no suspicion.
     PingTimeout {
-        /// The time-out.
+        /// The timeout.
         rto: Duration,
     },
     /// Its connection to this node broke.
     ConnectionLost,
     /// A dial failed.
     DialFailed(DialFailure),
-    /// These verifiers were asked to ping it.
+    /// These members were asked for an indirect probe.
     IndirectProbesSent(Vec<NodeId>),
-    /// A verifier's result.
+    /// The result of an indirect probe.
     IndirectProbeResult {
-        /// The verifier.
+        /// The prober.
         by: NodeId,
         /// A sign of life, silence, or a refused connection.
         result: ProbeResult,
@@ -46,9 +46,9 @@ pub enum Evidence {
         /// Its phi.
         phi: f64,
     },
-    /// Silent for so long that this node alone considers it down, because too few verifiers exist.
+    /// Silent for so long that this node alone considers it down, because too few indirect probers exist.
     SilenceTimeout {
-        /// How long it had been silent.
+        /// Duration of the silence.
         silent: Duration,
     },
     /// This process stalled, so the evidence collected until then was discarded.
@@ -67,7 +67,7 @@ pub enum Evidence {
 
 impl Evidence {
     /// Whether this ends a round: later repetitions of earlier evidence are listed separately.
-    fn turns(&self) -> bool {
+    fn ends_round(&self) -> bool {
         !matches!(
             self,
             Evidence::PingTimeout { .. }
@@ -80,7 +80,7 @@ impl Evidence {
     }
 
     /// Merges a repetition of the same evidence. Returns false if `other` is different.
-    fn absorb(&mut self, other: &Evidence) -> bool {
+    fn merge_repeat(&mut self, other: &Evidence) -> bool {
         match (&mut *self, other) {
             (Evidence::PingTimeout { rto }, Evidence::PingTimeout { rto: latest }) => *rto = *latest,
             (Evidence::IndirectProbesSent(all), Evidence::IndirectProbesSent(more)) => {
@@ -115,43 +115,43 @@ pub struct LoggedEvidence {
 /// Recent evidence for all members.
 #[derive(Debug, Default)]
 pub(crate) struct EvidenceLog {
-    cases: BTreeMap<NodeId, VecDeque<LoggedEvidence>>,
-    /// Time of the latest entry of each.
+    by_member: BTreeMap<NodeId, VecDeque<LoggedEvidence>>,
+    /// Time of each member's latest entry.
     changed: PriorityMap<NodeId, Moment>,
 }
 
 impl EvidenceLog {
-    /// Adds evidence to a member's case. When full, the oldest entry is dropped.
+    /// Adds evidence about a member. When full, the oldest entry is dropped.
     pub(crate) fn add(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
-        if self.cases.len() >= CASES_MAX
-            && !self.cases.contains_key(&id)
+        if self.by_member.len() >= CASES_MAX
+            && !self.by_member.contains_key(&id)
             && let Some((_, stale)) = self.changed.first()
         {
             self.forget(&stale);
         }
         self.changed.set(id, now);
-        let case = self.cases.entry(id).or_default();
-        let same_round = case.iter_mut().rev().take_while(|noted| !noted.evidence.turns());
-        for noted in same_round {
-            if noted.evidence.absorb(&evidence) {
-                (noted.last, noted.times) = (now, noted.times.saturating_add(1));
+        let entries = self.by_member.entry(id).or_default();
+        let same_round = entries.iter_mut().rev().take_while(|entry| !entry.evidence.ends_round());
+        for entry in same_round {
+            if entry.evidence.merge_repeat(&evidence) {
+                (entry.last, entry.times) = (now, entry.times.saturating_add(1));
                 return;
             }
         }
-        if case.len() >= EVIDENCE_PER_CASE_MAX {
-            case.pop_front();
+        if entries.len() >= EVIDENCE_PER_CASE_MAX {
+            entries.pop_front();
         }
-        case.push_back(LoggedEvidence { first: now, last: now, times: 1, evidence });
+        entries.push_back(LoggedEvidence { first: now, last: now, times: 1, evidence });
     }
 
     pub(crate) fn forget(&mut self, id: &NodeId) {
-        self.cases.remove(id);
+        self.by_member.remove(id);
         self.changed.remove(id);
     }
 
     /// Evidence for a member, oldest first.
     pub(crate) fn of(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
-        self.cases.get(id).into_iter().flatten()
+        self.by_member.get(id).into_iter().flatten()
     }
 }
 
@@ -161,29 +161,26 @@ mod tests {
     use crate::tests::network::identity;
 
     #[test]
-    fn cases_are_few_and_short() {
+    fn the_evidence_log_is_bounded_in_members_and_entries() {
         let id = |n: usize| identity(n, 1).keypair.id();
-        let mut cases = EvidenceLog::default();
+        let mut log = EvidenceLog::default();
         for n in 0..=CASES_MAX {
-            cases.add(Moment::from_millis(n as u64), id(n), Evidence::ConnectionLost);
+            log.add(Moment::from_millis(n as u64), id(n), Evidence::ConnectionLost);
         }
-        assert_eq!(
-            (cases.cases.len(), cases.of(&id(0)).count(), cases.of(&id(1)).count()),
-            (CASES_MAX, 0, 1)
-        );
+        assert_eq!((log.by_member.len(), log.of(&id(0)).count(), log.of(&id(1)).count()), (CASES_MAX, 0, 1));
         for n in 0..=EVIDENCE_PER_CASE_MAX as u64 {
-            cases.add(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
+            log.add(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
         }
-        let all: Vec<_> = cases.of(&id(1)).collect();
+        let all: Vec<_> = log.of(&id(1)).collect();
         let first = &all[0].evidence;
         assert_eq!((all.len(), first), (EVIDENCE_PER_CASE_MAX, &Evidence::Alive(Incarnation::new(1))));
     }
 
     #[test]
-    fn repetitions_are_counted_within_a_round() {
+    fn repeated_evidence_is_merged_within_a_round() {
         let [one, by, other] = [1, 2, 3].map(|n| identity(n, 1).keypair.id());
-        let mut cases = EvidenceLog::default();
-        let mut note = |ms, evidence| cases.add(Moment::from_millis(ms), one, evidence);
+        let mut log = EvidenceLog::default();
+        let mut note = |ms, evidence| log.add(Moment::from_millis(ms), one, evidence);
         let silent = |by| Evidence::IndirectProbeResult { by, result: ProbeResult::Silent };
         note(1, silent(by));
         note(2, Evidence::IndirectProbesSent(vec![by]));
@@ -192,9 +189,9 @@ mod tests {
         note(5, silent(other));
         note(6, Evidence::FrameReceived);
         note(7, silent(by));
-        let all: Vec<_> = cases.of(&one).map(|n| (n.first.as_millis(), n.times)).collect();
+        let all: Vec<_> = log.of(&one).map(|n| (n.first.as_millis(), n.times)).collect();
         assert_eq!(all, [(1, 2), (2, 2), (5, 1), (6, 1), (7, 1)]);
-        let asked = cases.of(&one).find_map(|n| match &n.evidence {
+        let asked = log.of(&one).find_map(|n| match &n.evidence {
             Evidence::IndirectProbesSent(all) => Some(all.len()),
             _ => None,
         });

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An input.
+/// An input of [`Membership`](crate::Membership).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// The deadline has passed. Only this runs timers, so after a stall the driver should pass the queued frames first.
@@ -90,7 +90,7 @@ pub enum Input {
     },
     /// The wall clock, about once a second: the membership of a guest ends by it.
     Wall(WallTime),
-    /// Notices of the roll that were signed on this node, or that a peer showed when it refused us.
+    /// Access changes that were signed on this node, or that a peer showed when it refused us.
     Notices(Vec<Arc<Notice>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
@@ -101,11 +101,11 @@ pub enum Input {
     Leaving(bool),
     /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
     Leave(Arc<Notice>),
-    /// Say goodbye, because the process ends. The node stays a member.
+    /// Announces a shutdown, because the process ends. The node stays a member.
     Stop,
 }
 
-/// How a connection ended.
+/// The cause of the end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DisconnectCause {
     /// The peer reset it; its process may be dead.
@@ -119,7 +119,7 @@ pub enum DisconnectCause {
     Local,
 }
 
-/// How a dial failed.
+/// The cause of a failed dial.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum DialFailure {
     /// The host refused: connection refused, port unreachable, or reset at once. No address timed out.
@@ -132,25 +132,25 @@ pub enum DialFailure {
     Other,
 }
 
-/// The result of a reach call.
+/// The result of a reach query.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ReachResult {
-    /// Members that were alive or suspect at the time of the call, without this node.
+    /// Members that were alive or suspect at the time of the query, without this node.
     pub asked: BTreeSet<NodeId>,
     /// The reports in id order, ours included, each with its delay.
     pub reports: Vec<(ReachReport, Duration)>,
-    /// Time until the last answer, or until the call timed out.
+    /// Time until the last answer, or until the query timed out.
     pub after: Duration,
 }
 
 /// The answer to a client's request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
-    /// The result of a reach call; `None` if too many are open.
+    /// The result of a reach query; `None` if too many are open.
     Reach(Option<ReachResult>),
 }
 
-/// An output.
+/// An output of [`Membership`](crate::Membership).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     /// Send a frame. It is dropped if no connection is open.
@@ -188,10 +188,10 @@ pub enum Output {
     Store {
         /// Its serial number.
         serial: u64,
-        /// The members and the roll.
+        /// The members and the access list.
         members: Arc<StoredMembers>,
     },
-    /// These notices are new. The roll has changed, and with it the peers that may connect.
+    /// These access changes are new. The access list has changed, and with it the peers that may connect.
     AccessChanged(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {
@@ -202,6 +202,6 @@ pub enum Output {
     },
     /// An event, for logs and metrics.
     Event(Event),
-    /// The goodbyes are sent: flush the lanes, then the process may exit.
+    /// The shutdown is announced: flush the lanes, then the process may exit.
     ShutdownReady,
 }

@@ -5,32 +5,37 @@
 //! pair only once in N periods, so an accrual detector (Hayashibara and others, 2004), which needs an arrival history
 //! per pair, has no data to work with; all-to-all heartbeats cost O(N) bytes per member. This crate combines the two:
 //!
-//! - **The detector** (`detector`) keeps all measurements and evidence. `verdicts` carries out what it finds.
-//! - **Observers** (`rings`): each member observes its successors on eight hash rings, so pairs are few and long-lived.
-//! - **Turns** (`spacing`): the *subject* schedules its observers, so it is pinged about once a period, evenly.
-//! - **Verified silence** (`investigation`, `verification`): a missed time-out opens an investigation. Each round sends
-//!   one probe of our own and asks three new verifiers. A sign of life ends the investigation; a suspicion or verdict
-//!   needs NACKs from distinct members. A node that is itself cut off therefore convicts no member.
-//! - **One phi** (`estimate`): `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises.
-//! - **Refused connections** are evidence of a dead process: the host answers that nothing listens, which a stopped
-//!   process doesn't do. A killed process is down within a second; a stopped one gets the full time.
-//! - **Signed records** (`record`): only a member's own signature can announce, change, refute or retire it.
-//! - **Removals** (`enrolment`, `leaving`): a node is a member until an admin signs its eviction or it signs its leave. No timer
-//!   removes a member. All members store these notices, and the records (`persistence`).
-//! - **Rumours** ([`rumour`]): which records and claims are accepted, as pure functions.
-//! - **News** (`updates`) piggybacks on probes and is pushed while hot; **digests** (`exchange`) find what news missed.
-//! - **Checked claims** (`checking`): a claim that a member is down is accepted at once only without a connection to
-//!   that member. Connected peers probe it first, and start early enough that the claim isn't delayed.
-//! - **Healing** (`dialing`): a member that is offline is redialled after one second to one minute, and up to ten
-//!   minutes after three days. On reconnecting it learns of the verdict and refutes it.
-//! - **Connections** (`mesh`): a full mesh in a small overlay, about 2K + 8 connections per member in a large one.
-//! - **Detours** (`detours`, `routes`): a member behind a NAT is asked to dial at the same time, or is dialled through a relay.
-//! - **Reach calls** (`reach`): an operator's query that asks every member which others it hears.
-//! - **Local stalls** (`ourselves`): a process that didn't run discards the evidence it was collecting, and advertises
-//!   how long it tends to stall.
-//! - **Isolation** (`isolation`): if no member on another machine answers, this machine is probably offline.
+//! **Failure detection** (`detector/`)
+//! - Each member observes its successors on eight hash rings (`view/rings`), so pairs are few and long-lived.
+//! - The *subject* schedules its observers (`schedule`), so it is pinged about once a period, evenly.
+//! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for an indirect
+//!   probe. A sign of life ends it; a suspicion or verdict needs NACKs from distinct members. So a node that is itself
+//!   cut off declares no member down.
+//! - Phi is `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises (`estimate`).
+//! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it doesn't do for
+//!   a suspended one. A killed process is down within a second; a suspended one gets the full time.
+//! - A claim that a connected member is down is checked before it is accepted (`claims`).
+//! - A process that didn't run discards the evidence it was collecting (`stall`). If no member on another machine
+//!   answers, this machine is probably offline (`isolation`).
 //!
-//! # How to drive it
+//! **The view** (`view/`)
+//! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`, `local`).
+//! - [`rumour`] decides which records and claims are accepted, as pure functions; `merge` applies them.
+//! - A node is a member until an admin signs its eviction or it signs its leave (`access`). No timer removes a member.
+//!   All members store these access changes, and the records (`snapshots`).
+//!
+//! **Dissemination** (`dissemination/`)
+//! - Updates are piggybacked on pings and pushed while they are new (`broadcast`).
+//! - Digests find what the broadcast has missed (`view_sync`, `access_sync`).
+//!
+//! **Connections** (`connect/`)
+//! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections (`view/topology`, `mesh`).
+//! - An offline member is redialled after one second to one minute, and up to ten minutes after three days (`dialer`).
+//!   On reconnecting it learns of the verdict and refutes it.
+//! - A member behind a NAT is reached by hole punching or through a relay (`nat`).
+//! - An operator's reach query asks every member which others it hears (`reach`).
+//!
+//! # Usage
 //!
 //! [`Membership`] is a [`Core`](chinwag_base::Core). Pass frames that have arrived before a late [`Input::Tick`]: only
 //! `Tick` runs timers, so a process that was suspended reads its queued frames before it judges peers.

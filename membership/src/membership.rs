@@ -369,10 +369,10 @@ impl Membership {
 impl Membership {
     fn on_message(&mut self, from: NodeId, message: Message) {
         if from == self.cx.me() {
-            return self.cx.refuse_frame(from, "from ourselves");
+            return self.cx.refuse_frame(from, "the sender has our own id");
         }
         if !message.is_within_bounds() {
-            return self.cx.refuse_frame(from, "more than a frame may hold");
+            return self.cx.refuse_frame(from, "a list exceeds the limit of a frame");
         }
         self.on_frame(from);
         let Membership { cx, view, .. } = self;
@@ -484,7 +484,7 @@ impl Membership {
 
     fn on_hello(&mut self, from: NodeId, hello: &Hello) {
         if hello.record.id() != from {
-            return self.cx.refuse_frame(from, "a greeting in another's name");
+            return self.cx.refuse_frame(from, "a hello with another member's record");
         }
         self.access_sync.on_digest(&mut self.cx, &self.view, from, hello.roll);
         merge::record(&mut self.cx, &mut self.view, from, hello.record.clone());

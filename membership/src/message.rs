@@ -1,6 +1,6 @@
 //! The membership protocol's messages.
 //!
-//! Pings, acks, verification requests and findings use the probe lane, pushed news the gossip lane, view exchange the
+//! Pings, acks, indirect probes and hole punching use the probe lane, pushed updates the gossip lane, view exchange the
 //! bulk lane. The transport authenticates the sender; statements about third members are either signed by them (a
 //! [`Record`]) or a claim of the sender.
 
@@ -22,9 +22,9 @@ pub enum Message {
     Ack(Ack),
     /// Asks the receiver to ping the subject over its own path. Probe lane.
     PingReq(PingReq),
-    /// The result of a verification. Probe lane.
+    /// The result of an indirect probe. Probe lane.
     PingReqReply(PingReqReply),
-    /// News. Gossip lane when pushed, bulk lane when requested.
+    /// Updates about members. Gossip lane when pushed, bulk lane when requested.
     Updates(Vec<Update>),
     /// Requests updates about these members. Gossip lane.
     Want(Vec<NodeId>),
@@ -32,17 +32,17 @@ pub enum Message {
     Hello(Hello),
     /// Digests of the parts of the sender's view; answered with the parts that differ. Bulk lane.
     Summary(Summary),
-    /// Briefs of all members in the parts that differ. Bulk lane.
+    /// Versions of all members in the parts that differ. Bulk lane.
     Parts(Parts),
     /// A section of the whole view, for a newcomer; the receiver doesn't gossip it. Bulk lane.
     View(Vec<Update>),
-    /// A reach call, flooded to all members. Bulk lane.
+    /// A reach query, flooded to all members. Bulk lane.
     ReachQuery(ReachQuery),
-    /// One member's answer to a reach call, on its way back to the caller. Bulk lane.
+    /// One member's report on a reach query, on its way back to the origin. Bulk lane.
     ReachReply(ReachReply),
-    /// Notices of the roll. Gossip lane while they are new, bulk lane to a newly connected peer.
+    /// Access changes. Gossip lane while they are new, bulk lane to a newly connected peer.
     Notices(Vec<Arc<Notice>>),
-    /// Asks a member to dial the sender. Probe lane.
+    /// A hole-punch request: asks a member to dial the sender. Probe lane.
     HolePunch(HolePunch),
     /// The [`Message::View`] frames before this one had all members. Bulk lane.
     ViewEnd,
@@ -60,7 +60,7 @@ pub enum Message {
     },
 }
 
-/// A request for a dial. It has no addresses: only those of a signed record are dialled.
+/// A hole-punch request. It has no addresses: only those of a signed record are dialled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HolePunch {
     /// The member that is dialling.
@@ -72,9 +72,9 @@ pub struct HolePunch {
 /// The reason for a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// A turn of an observer: the ack names its next turn.
+    /// An observer's regular ping: the ack schedules the next one.
     Observe,
-    /// Outside of an observer's turn.
+    /// Any other ping.
     Check,
 }
 
@@ -83,13 +83,13 @@ pub enum Purpose {
 pub struct Ping {
     /// Repeated in the ack.
     pub sequence: u64,
-    /// Whether this is an observer's turn.
+    /// Whether this is an observer's regular ping.
     pub purpose: Purpose,
     /// The sender's belief about the receiver, so that an accused member can refute at once.
     pub belief: Option<Version>,
-    /// Digest of the sender's view and roll.
+    /// Digest of the sender's view and access list.
     pub digest: Digest,
-    /// Piggybacked news.
+    /// Piggybacked updates.
     pub updates: Vec<Update>,
 }
 
@@ -98,26 +98,26 @@ pub struct Ping {
 pub struct Ack {
     /// Sequence number of the ping.
     pub sequence: u64,
-    /// When this observer should ping next, in milliseconds: the subject spaces its observers evenly.
+    /// Milliseconds until this observer's next ping: the subject spaces its observers evenly.
     pub next_ms: Option<u32>,
     /// The sender's belief about the receiver.
     pub belief: Option<Version>,
-    /// Digest of the sender's view and roll.
+    /// Digest of the sender's view and access list.
     pub digest: Digest,
-    /// Piggybacked news.
+    /// Piggybacked updates.
     pub updates: Vec<Update>,
 }
 
-/// A request to ping a third member.
+/// A request to ping a third member: SWIM's ping-req.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct PingReq {
     /// The member to ping.
     pub subject: NodeId,
-    /// Repeated in the finding; random for each round of an investigation.
+    /// Repeated in the reply; random for each round of an investigation.
     pub nonce: u64,
 }
 
-/// A verifier's answer.
+/// The reply to a [`PingReq`]. Any result but [`ProbeResult::Alive`] is a NACK.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct PingReqReply {
     /// The member that was pinged.
@@ -134,13 +134,13 @@ pub struct PingReqReply {
 pub enum ProbeResult {
     /// The subject answered.
     Alive,
-    /// No answer within the verifier's time-out.
+    /// No answer within the prober's timeout.
     Silent,
     /// The subject's host refused the connection. A dead process causes this, a stalled one doesn't.
     Refused,
 }
 
-/// One item of news.
+/// A belief about one member, as it is gossiped.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Update {
     /// A member's signed record.
@@ -207,9 +207,9 @@ impl Claim {
 pub struct Hello {
     /// The sender's record.
     pub record: Arc<Record>,
-    /// Digest of the sender's view and roll.
+    /// Digest of the sender's view and access list.
     pub digest: Digest,
-    /// Digest of the sender's roll. If it differs, each side sends the other its notices.
+    /// Digest of the sender's access list. If it differs, each side sends the other its access changes.
     pub roll: Digest,
     /// Whether the sender knows no other live member, or may lack members; it is then sent the whole view.
     pub newcomer: bool,
@@ -222,7 +222,7 @@ pub struct Summary {
     pub bits: u8,
     /// One shortened digest per part.
     pub parts: Vec<u64>,
-    /// Digest of the sender's roll.
+    /// Digest of the sender's access list.
     pub roll: Digest,
 }
 
@@ -231,29 +231,29 @@ pub struct Summary {
 pub struct Parts {
     /// Number of id bits that select a part.
     pub bits: u8,
-    /// The parts.
+    /// The indices of the parts.
     pub parts: Vec<u16>,
-    /// All members in them that the sender knows.
+    /// All members in these parts that the sender knows.
     pub members: Vec<MemberVersion>,
 }
 
-/// A reach call, addressed to all members.
+/// A reach query: asks all members which others they hear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReachQuery {
-    /// The member that called.
+    /// The member that started the query.
     pub origin: NodeId,
-    /// Distinguishes calls of one caller.
+    /// Distinguishes the queries of one origin.
     pub number: u64,
 }
 
-/// An answer to a reach call.
+/// A reply to a [`ReachQuery`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReachReply {
-    /// The caller.
+    /// The member that started the query.
     pub origin: NodeId,
-    /// The number of the call.
+    /// The number of the query.
     pub number: u64,
-    /// The answer.
+    /// The replying member's report.
     pub report: ReachReport,
 }
 
@@ -279,7 +279,7 @@ pub struct UnreachablePeer {
     pub why: UnreachableReason,
 }
 
-/// Why one member doesn't hear another.
+/// The reason why one member doesn't hear another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnreachableReason {
@@ -323,9 +323,9 @@ impl Update {
     }
 }
 
-/// Maximum size of a brief: an id, two numbers, a state.
+/// Maximum size of a [`MemberVersion`]: an id, two numbers, a state.
 pub(crate) const VERSION_BYTES: usize = 32 + 9 + 9 + 1;
-/// Maximum size of a ping or an ack without news.
+/// Maximum size of a ping or an ack without updates.
 const PROBE_HEAD_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
 /// Maximum size of the updates on a ping or an ack.
 pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEAD_BYTES;
@@ -359,13 +359,13 @@ impl Message {
 
     /// Upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
-        let updates = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
+        let weight = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
         match self {
-            Message::Ping(ping) => PROBE_HEAD_BYTES + updates(&ping.updates),
-            Message::Ack(ack) => PROBE_HEAD_BYTES + updates(&ack.updates),
+            Message::Ping(ping) => PROBE_HEAD_BYTES + weight(&ping.updates),
+            Message::Ack(ack) => PROBE_HEAD_BYTES + weight(&ack.updates),
             Message::PingReq(_) => 1 + 32 + 9,
             Message::PingReqReply(_) => 1 + 32 + 9 + 1,
-            Message::Updates(updates) | Message::View(updates) => 4 + updates(updates),
+            Message::Updates(updates) | Message::View(updates) => 4 + weight(updates),
             Message::Want(ids) => 4 + 32 * ids.len(),
             Message::Hello(hello) => 1 + 2 * 19 + 1 + hello.record.weight(),
             Message::Summary(summary) => 6 + 19 + 9 * summary.parts.len(),

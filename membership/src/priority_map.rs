@@ -1,4 +1,4 @@
-//! A map that can also be read in the order of its values.
+//! A priority queue with keyed updates: a map that can also be read in the order of its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

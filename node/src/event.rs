@@ -3,14 +3,14 @@
 use crate::wire::WireError;
 use chinwag_base::{Lane, NodeId};
 
-/// An event.
+/// An event of one of the cores, or of the node itself.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// Of the membership.
+    /// A membership event.
     Membership(chinwag_membership::Event),
-    /// Of the replicated state.
+    /// A replication event.
     Gossip(chinwag_gossip::Event),
-    /// Of the DHT.
+    /// A DHT event.
     Dht(chinwag_dht::Event),
     /// A received frame was refused.
     FrameRefused {
@@ -23,14 +23,14 @@ pub enum Event {
     },
 }
 
-/// Why a frame was refused.
+/// The reason why a frame was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// It can't be decoded.
     #[error(transparent)]
     Wire(#[from] WireError),
     /// Its kind isn't allowed on this lane.
-    #[error("a frame of this kind does not travel on this lane")]
+    #[error("this kind of frame is not allowed on this lane")]
     Lane,
     /// It contains entries that their author hasn't signed for this overlay.
     #[error("it has entries without a valid signature of their author")]

@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 pub use chinwag_membership::Identity;
 
-/// Settings.
+/// The settings of all three cores.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Failure detection.
+    /// Settings of the membership.
     pub membership: chinwag_membership::Config,
-    /// Replication.
+    /// Settings of gossip.
     pub gossip: chinwag_gossip::Config,
-    /// Records.
+    /// Settings of the DHT.
     pub dht: chinwag_dht::Config,
     /// Checks the signatures of received entries. A clone can check them ahead, on another thread.
     pub verifier: Verifier,
@@ -28,7 +28,7 @@ pub struct Config {
 pub struct Recovered {
     /// The replicated state: a checkpoint, and the log rows after it.
     pub state: chinwag_gossip::Recovered,
-    /// The members and the roll.
+    /// The members and the access list.
     pub members: StoredMembers,
     /// The index of records.
     pub records: Vec<chinwag_dht::IndexEntry>,
@@ -36,13 +36,13 @@ pub struct Recovered {
     pub ages: Ages,
 }
 
-/// How long a node has held the values that expire, summed over its processes. It needn't be durable: an outdated or missing
+/// The ages of the values that expire, summed over its processes. It needn't be durable: an outdated or missing
 /// copy only delays deletions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Ages {
-    /// Of the replicated state.
+    /// The ages of leases in the replicated state.
     pub leases: chinwag_crdt::LeaseAges,
-    /// Of the DHT.
+    /// The ages of DHT records.
     pub records: chinwag_dht::Ages,
 }
 
@@ -94,7 +94,7 @@ pub enum Input {
         /// Latest time of the reply.
         until: Moment,
     },
-    /// A client asks this node to hand its data over and leave the overlay for good. Local writes are refused meanwhile. Answered by
+    /// A client asks this node to hand its data over and leave the overlay permanently. Local writes are refused meanwhile. Answered by
     /// [`Reply::Left`]; after a success the driver stops the node and erases its key.
     Leave {
         /// Request id, repeated in the reply.
@@ -135,7 +135,7 @@ impl From<chinwag_dht::Input> for Input {
     }
 }
 
-/// An output.
+/// An output of the node: a frame, a dial, a disk operation, a reply or an event.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     /// Send a frame.
@@ -177,7 +177,7 @@ pub enum Output {
         first: u64,
         /// Its rows.
         rows: Vec<Row>,
-        /// What readers lose by these rows, on one peer's word: to be saved durably *before* the rows. If that fails, the batch
+        /// Values that these rows delete on a single peer's authority. Save them durably *before* the rows. If that fails, the batch
         /// has failed.
         replaced: Vec<Replaced>,
     },
@@ -203,7 +203,7 @@ pub enum Output {
         /// The blob.
         id: chinwag_dht::Id,
     },
-    /// Store this snapshot of members and roll atomically in place of the previous one, then answer the membership with `Stored`. A
+    /// Store this snapshot of members and access list atomically in place of the previous one, then answer the membership with `Stored`. A
     /// snapshot that still waits for the disk may be skipped.
     Store {
         /// Its serial number.
@@ -211,7 +211,7 @@ pub enum Output {
         /// The snapshot.
         members: Arc<StoredMembers>,
     },
-    /// These notices are new. The roll has changed, and with it the peers that may connect.
+    /// These access changes are new. The access list has changed, and with it the peers that may connect.
     AccessChanged(Vec<Arc<Notice>>),
     /// The answer to a client's request.
     Reply {
@@ -222,7 +222,7 @@ pub enum Output {
     },
     /// An event, for logs and metrics.
     Event(Event),
-    /// The goodbyes are sent: flush the lanes, then the process may exit.
+    /// The shutdown is announced: flush the lanes, then the process may exit.
     ShutdownReady,
 }
 
@@ -233,10 +233,10 @@ pub enum Reply {
     Visible(Option<bool>),
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
-    /// Of the membership.
+    /// A reply of the membership.
     Membership(chinwag_membership::Reply),
-    /// Of the replicated state.
+    /// A reply of gossip.
     Gossip(chinwag_gossip::Reply),
-    /// Of the DHT.
+    /// A reply of the DHT.
     Dht(chinwag_dht::Reply),
 }

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_probes_the_newest_of_each_kind_waits() {
+    fn the_probe_lane_keeps_the_newest_frame_of_each_slot() {
         let mut queues = LaneQueues::default();
         for i in 0..100u8 {
             queues.push(Lane::Probe, i % 2, vec![i]).unwrap();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn gossip_drops_its_oldest_and_bulk_refuses() {
+    fn a_full_gossip_lane_drops_old_frames_and_a_full_bulk_lane_refuses() {
         let mut queues = LaneQueues::default();
         for i in 0..GOSSIP_QUEUE_FRAMES_MAX + 10 {
             queues.push(Lane::Gossip, 0, (i as u32).to_be_bytes().to_vec()).unwrap();

@@ -1,8 +1,8 @@
-//! Leaving the overlay for good, without taking the only copy of anything along.
+//! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
 //! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next owners
-//! must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `leaving.rs`). From that moment it sends
-//! no acknowledgement, so no peer counts on a copy that is about to go.
+//! must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`). From that moment it sends
+//! no acknowledgement, so no peer counts on a copy that is about to be deleted.
 
 use chinwag_base::{Grant, Moment, NodeId, RequestId, Role};
 use chinwag_dht::Dht;
@@ -35,11 +35,11 @@ impl SoleCopies {
 pub struct Left {
     /// Whether another member has stored the leave. If not, the others count this node until an admin evicts it.
     pub is_confirmed: bool,
-    /// What was not handed over. Nothing, unless the leave was forced.
+    /// The data that was not handed over: none, unless the leave was forced.
     pub lost: SoleCopies,
 }
 
-/// Why a node has not left.
+/// The reason why a node has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveError {
     /// No other member is online that may write, is no guest and isn't leaving too.
@@ -67,14 +67,14 @@ enum Phase {
     HandingOver { best: Remaining, since: Moment, until: Option<Moment> },
     /// The leave is sent.
     Confirming { lost: SoleCopies, until: Moment },
-    /// The request has failed, but the leave may still take effect. So the node goes on refusing writes.
+    /// The request has failed, but the leave may still take effect. So the node keeps refusing writes.
     Unconfirmed { lost: SoleCopies },
 }
 
 /// The sole writes, the sole records, and the fewest entries that a peer lacks.
 type Remaining = [u64; 3];
 
-/// What the node does next.
+/// The next step of a leave.
 pub(crate) enum Step {
     Wait,
     /// Sends the signed leave to the peers.
@@ -151,7 +151,7 @@ impl Leave {
         }
         // A guest's copy is out of reach once its grant has ended.
         let is_lasting_writer = |grant: &Grant| grant.role() >= Role::Member && grant.until().is_none();
-        let may_succeed = |peer: &NodeId| {
+        let can_take_over = |peer: &NodeId| {
             let record = || membership.records().find(|record| record.id() == *peer);
             membership.is_leaving_too(peer) != Some(true)
                 && record().is_some_and(|record| {
@@ -161,13 +161,14 @@ impl Leave {
         let has_all = |peer: NodeId| {
             membership.is_leaving_too(&peer).is_some()
                 && gossip.has_acknowledged_all(peer)
-                && may_succeed(&peer)
+                && can_take_over(&peer)
         };
         let is_done =
             lost.records == 0 && gossip.queued_entries() == 0 && membership.connected().any(has_all);
         let error = if is_done {
             None
-        } else if membership.eviction().is_some() || !membership.alive_peers().any(|peer| may_succeed(&peer))
+        } else if membership.eviction().is_some()
+            || !membership.alive_peers().any(|peer| can_take_over(&peer))
         {
             Some(LeaveError::NoSuccessor(lost))
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {

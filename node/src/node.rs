@@ -297,7 +297,7 @@ impl Node {
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
     }
 
-    /// Applies a change of the roll or of the wall clock to the open connections.
+    /// Applies a change of the access list or of the wall clock to the open connections.
     fn review_peers(&mut self, now: Moment) {
         for (peer, role) in self.admitted.review(|grant| self.membership.role(grant)) {
             let Some(role) = role else {

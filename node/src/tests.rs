@@ -46,7 +46,7 @@ struct World {
     replies: BTreeMap<(NodeId, RequestId), Reply>,
     events: Vec<(NodeId, Event)>,
     closed: Vec<(NodeId, NodeId)>,
-    /// Whether peers disconnect while the last rows of a transfer of whole cells are being written.
+    /// Whether peers disconnect while the last rows of a state transfer are being written.
     cuts_transfers: bool,
     /// Whether snapshots of the members reach the disk.
     stores_members: bool,
@@ -110,7 +110,7 @@ impl World {
         };
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
         self.start(host, node(config, me, self.now()));
-        self.give(id, Input::Wall(WALL));
+        self.input(id, Input::Wall(WALL));
         id
     }
 
@@ -122,14 +122,14 @@ impl World {
         self.hosts.core(self.hosts.host_of(&id).unwrap()).unwrap()
     }
 
-    fn give(&mut self, id: NodeId, input: impl Into<Input>) {
+    fn input(&mut self, id: NodeId, input: impl Into<Input>) {
         self.handle(self.hosts.host_of(&id).unwrap(), input.into());
     }
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         if self.links.insert((a, b)) && self.links.insert((b, a)) {
-            self.give(a, Input::Connected { peer: b, grant: Box::new(self.grants[&b].clone()) });
-            self.give(b, Input::Connected { peer: a, grant: Box::new(self.grants[&a].clone()) });
+            self.input(a, Input::Connected { peer: b, grant: Box::new(self.grants[&b].clone()) });
+            self.input(b, Input::Connected { peer: a, grant: Box::new(self.grants[&a].clone()) });
         }
     }
 
@@ -141,25 +141,25 @@ impl World {
             return self.connect(from, to);
         }
         if let Some(removal) = self.node(to).membership().roll().grant(&self.grants[&from]).err().cloned() {
-            self.give(from, Membership::Notices(vec![Arc::new(chinwag_base::Notice::Eviction(removal))]));
+            self.input(from, Membership::Notices(vec![Arc::new(chinwag_base::Notice::Eviction(removal))]));
         }
     }
 
     /// Connects a peer that has no core, and never sends its member record: the test makes up its frames.
     fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
-        self.give(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
+        self.input(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
     }
 
     fn disconnect(&mut self, a: NodeId, b: NodeId) {
         if self.links.remove(&(a, b)) {
             self.links.remove(&(b, a));
-            self.give(a, Input::Disconnected { peer: b, reason: DisconnectCause::Local });
-            self.give(b, Input::Disconnected { peer: a, reason: DisconnectCause::Closed });
+            self.input(a, Input::Disconnected { peer: b, reason: DisconnectCause::Local });
+            self.input(b, Input::Disconnected { peer: a, reason: DisconnectCause::Closed });
         }
     }
 
     /// Whether `to` takes an entry that `from` pushes, or passes on if it is another's.
-    fn takes(&mut self, to: NodeId, from: NodeId, entry: chinwag_crdt::Entry) -> bool {
+    fn accepts(&mut self, to: NodeId, from: NodeId, entry: chinwag_crdt::Entry) -> bool {
         let dot = entry.dot;
         let bundle = self.signed(dot.replica.node, entry);
         let refusals = |world: &World| {
@@ -168,9 +168,9 @@ impl World {
         };
         let before = refusals(self);
         self.send(to, from, bundle);
-        let taken = self.node(to).gossip().replica().clock().covers(dot);
-        assert_eq!(refusals(self) - before, usize::from(!taken), "a refusal is reported once");
-        taken
+        let is_accepted = self.node(to).gossip().replica().clock().covers(dot);
+        assert_eq!(refusals(self) - before, usize::from(!is_accepted), "a refusal is reported once");
+        is_accepted
     }
 
     /// `from` sends a bundle to `to`: as its own, or as another's that it passes on.
@@ -179,7 +179,7 @@ impl World {
         let (author, bundles) = (bundle.author(), vec![bundle]);
         let message = if author == from { Push { bundles } } else { Relay { bundles } };
         let bytes = wire::encode(&wire::Frame::Gossip(message));
-        self.give(to, Input::Frame { from, lane: Lane::Gossip, bytes });
+        self.input(to, Input::Frame { from, lane: Lane::Gossip, bytes });
     }
 
     /// An entry with the signature of this node, for this overlay.
@@ -191,12 +191,12 @@ impl World {
 
     fn write(&mut self, id: NodeId, request: u64, op: Op, wait: Wait) {
         let request = RequestId(request);
-        self.give(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
+        self.input(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
     }
 
     fn ask(&mut self, id: NodeId, ask: chinwag_dht::RecordOp) -> chinwag_dht::Reply {
         let until = self.now() + Duration::from_secs(2);
-        self.give(id, Dht::Request { request: RequestId(1), op: ask, until });
+        self.input(id, Dht::Request { request: RequestId(1), op: ask, until });
         self.run(Duration::from_secs(3));
         match self.replies.remove(&(id, RequestId(1))) {
             Some(Reply::Dht(reply)) => reply,
@@ -240,12 +240,12 @@ impl chinwag_world::World for World {
                     let peers: Vec<NodeId> = self.grants.keys().copied().filter(|peer| *peer != id).collect();
                     peers.into_iter().for_each(|peer| self.disconnect(id, peer));
                 }
-                self.give(id, Gossip::Persisted { batch });
+                self.input(id, Gossip::Persisted { batch });
             }
             Output::Store { serial, .. } if self.stores_members => {
-                self.give(id, Membership::Stored { serial })
+                self.input(id, Membership::Stored { serial })
             }
-            Output::PersistRecords { batch, .. } => self.give(id, Dht::Persisted { batch }),
+            Output::PersistRecords { batch, .. } => self.input(id, Dht::Persisted { batch }),
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.dial(id, peer)
             }
@@ -281,7 +281,7 @@ fn pair() -> (World, NodeId, NodeId) {
 }
 
 #[test]
-fn two_nodes_meet_and_a_write_reaches_both() {
+fn a_write_reaches_both_of_two_connected_nodes() {
     let (mut world, a, b) = pair();
     for id in [a, b] {
         let members: Vec<_> = world.node(id).membership().members(world.now()).collect();
@@ -325,12 +325,12 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
     for (peer, role) in [(reader, Role::Reader), (member, Role::Member)] {
         world.admit(a, peer, role);
     }
-    assert!(!world.takes(a, reader, entry_by(reader)), "its first frame");
+    assert!(!world.accepts(a, reader, entry_by(reader)), "its first frame");
     world.run(Duration::from_secs(60));
-    assert!(!world.takes(a, reader, entry_by(reader)), "and any later one");
-    assert!(!world.takes(a, b, entry_by(reader)), "and if a member passes it on");
-    assert!(world.takes(a, member, entry_by(member)), "a member's is taken at once");
-    assert!(world.takes(a, b, entry_by(former)), "and so is that of a member that left before we came");
+    assert!(!world.accepts(a, reader, entry_by(reader)), "and any later one");
+    assert!(!world.accepts(a, b, entry_by(reader)), "and if a member passes it on");
+    assert!(world.accepts(a, member, entry_by(member)), "a member's is taken at once");
+    assert!(world.accepts(a, b, entry_by(former)), "and so is that of a member that left before we came");
 }
 
 /// Otherwise a reader could write under a key of its own that no member knows.
@@ -353,15 +353,15 @@ fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
 }
 
 #[test]
-fn a_forged_bundle_is_the_fault_of_its_sender() {
+fn forged_bundles_are_refused_and_close_the_senders_connection() {
     let (mut world, a, b) = pair();
     let other = Keypair::from_secret([3; 32]).id();
     let entry = entry_by(other);
-    let genuine = wire::encode(&wire::Frame::Gossip(chinwag_gossip::Message::Relay {
+    let valid = wire::encode(&wire::Frame::Gossip(chinwag_gossip::Message::Relay {
         bundles: vec![world.signed(other, entry.clone())],
     }));
-    assert!(wire::may_be_signed(&genuine), "it would be checked ahead");
-    let mut changed = genuine.clone();
+    assert!(wire::may_be_signed(&valid), "it would be checked ahead");
+    let mut changed = valid.clone();
     *changed.iter_mut().rev().find(|byte| **byte == b'v').unwrap() = b'w';
     let elsewhere = Signer::new(Keypair::from_secret([3; 32]), OverlayId::from_bytes([7; 16]));
     // In the name of another member, and of the receiver itself; and a bundle of another overlay.
@@ -370,15 +370,15 @@ fn a_forged_bundle_is_the_fault_of_its_sender() {
         world.signed(b, entry_by(a)),
         elsewhere.sign(&[Arc::new(entry.clone())]).remove(0),
     ];
-    world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
+    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     forged.into_iter().for_each(|bundle| world.send(a, b, bundle));
     let is_blamed = |event: &Event| matches!(event, Event::FrameRefused { from, why: FrameError::Signature, .. } if *from == b);
     assert_eq!(world.events.iter().filter(|(_, event)| is_blamed(event)).count(), 4);
     assert!(world.node(a).gossip().replica().clock().is_empty());
-    world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: genuine });
+    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: valid });
     assert!(world.node(a).gossip().replica().clock().covers(entry.dot));
     for _ in 4..BAD_FRAMES_MAX {
-        world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
+        world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     }
     assert_eq!(world.closed, [(a, b)]);
 }
@@ -393,7 +393,7 @@ fn a_readers_writes_are_refused() {
     let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
     assert_eq!(world.replies[&(b, RequestId(1))], refused);
     // Entries of a reader that doesn't check its own role are refused by others.
-    assert!(!world.takes(a, b, entry_by(b)));
+    assert!(!world.accepts(a, b, entry_by(b)));
     // A reader stores the writes of other members.
     world.write(a, 2, set("k", "v"), Wait::All);
     world.run(Duration::from_secs(1));
@@ -433,18 +433,18 @@ fn the_longest_probe_frames_fit_their_lane() {
 }
 
 #[test]
-fn a_read_can_follow_a_write_elsewhere() {
+fn a_read_waits_for_a_write_on_another_node() {
     let (mut world, a, b) = pair();
     world.disconnect(a, b);
     world.write(a, 1, set("k", "v"), Wait::Local);
     let token = world.token(a, 1);
     let until = world.now() + Duration::from_millis(300);
-    world.give(b, Input::Await { request: RequestId(7), token: token.clone(), until });
-    world.give(
+    world.input(b, Input::Await { request: RequestId(7), token: token.clone(), until });
+    world.input(
         b,
         Input::Await { request: RequestId(8), token: token.clone(), until: until + Duration::from_secs(9) },
     );
-    world.give(b, Input::Await { request: RequestId(9), token: vec![], until });
+    world.input(b, Input::Await { request: RequestId(9), token: vec![], until });
     assert_eq!(world.replies[&(b, RequestId(9))], Reply::Visible(Some(true)), "nothing to wait for");
     // The members redial only after a back-off, so the first wait ends before.
     world.links.clear();
@@ -459,7 +459,7 @@ fn a_read_can_follow_a_write_elsewhere() {
 
 /// Answered as soon as the last write is visible, and not at the next timer.
 #[test]
-fn a_read_that_follows_two_writes_is_answered_with_the_second() {
+fn a_read_that_awaits_two_writes_is_answered_with_the_second() {
     let mut world = World::new();
     let a = world.join(1);
     let until = world.now() + Duration::from_secs(60);
@@ -467,16 +467,16 @@ fn a_read_that_follows_two_writes_is_answered_with_the_second() {
     let token = world.token(a, 1);
     let next = Dot { counter: token[0].counter + 1, ..token[0] };
     let await_both = Input::Await { request: RequestId(7), token: vec![token[0], next], until };
-    world.give(a, await_both);
+    world.input(a, await_both);
     assert_eq!(world.replies.get(&(a, RequestId(7))), None, "the second is not written yet");
     world.write(a, 2, set("k", "w"), Wait::Local);
     assert_eq!(world.token(a, 2), [next]);
     assert_eq!(world.replies.get(&(a, RequestId(7))), Some(&Reply::Visible(Some(true))), "without a tick");
 }
 
-/// A member alone keeps no log, so a newcomer receives whole cells. Nothing is left of a deleted key, so no event names it.
+/// A member alone keeps no log, so a newcomer receives a state transfer. Nothing is left of a deleted key, so no event names it.
 #[test]
-fn a_read_follows_a_write_that_came_with_whole_cells_of_a_lost_peer() {
+fn a_read_sees_a_write_from_a_state_transfer_whose_peer_disconnected() {
     let mut world = World::new();
     let a = world.join(1);
     world.write(a, 1, set("k", "v"), Wait::Local);
@@ -487,7 +487,7 @@ fn a_read_follows_a_write_that_came_with_whole_cells_of_a_lost_peer() {
     world.cuts_transfers = true;
     let b = world.join(2);
     let until = world.now() + Duration::from_secs(60);
-    world.give(b, Input::Await { request: RequestId(500), token, until });
+    world.input(b, Input::Await { request: RequestId(500), token, until });
     world.connect(a, b);
     world.run(Duration::from_secs(20));
     assert_eq!(world.replies.get(&(b, RequestId(500))), Some(&Reply::Visible(Some(true))));
@@ -500,7 +500,7 @@ fn excess_waiting_reads_are_refused() {
     let replica = chinwag_base::ReplicaId { node: a, generation: Generation::new(77) };
     let until = world.now() + Duration::from_secs(60);
     let never = |n| Input::Await { request: RequestId(n), token: vec![Dot { replica, counter: 1 }], until };
-    (0..=WAITS_MAX as u64).for_each(|n| world.give(a, never(n)));
+    (0..=WAITS_MAX as u64).for_each(|n| world.input(a, never(n)));
     assert_eq!(world.replies.len(), 1);
     assert_eq!(world.replies[&(a, RequestId(WAITS_MAX as u64))], Reply::Visible(None));
 }
@@ -548,12 +548,12 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
         let reply = world.ask(id, get.clone());
         let Ok(Outcome::Found(Some(record))) = &reply.result else { panic!("{reply:?}") };
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
-        assert!(matches!(cell.read(), Some(Read::Register { value: held, .. }) if held == value));
+        assert!(matches!(cell.read(), Some(Read::Register { value: stored, .. }) if stored == value));
     }
     assert_eq!(world.ask(ids[2], put).result, Err(DhtError::Reader));
     // A reader owns no records, and neither does a member that left.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
-    world.give(ids[1], Membership::Stop);
+    world.input(ids[1], Membership::Stop);
     world.run(Duration::from_secs(1));
     assert_eq!(world.node(ids[0]).dht().members(), 1);
 }
@@ -564,8 +564,8 @@ fn a_cancelled_await_is_not_answered() {
     let replica = chinwag_base::ReplicaId { node: a, generation: Generation::new(77) };
     let token = vec![Dot { replica, counter: 1 }];
     let until = world.now() + Duration::from_secs(1);
-    world.give(b, Input::Await { request: RequestId(7), token, until });
-    world.give(b, Input::Cancel { request: RequestId(7) });
+    world.input(b, Input::Await { request: RequestId(7), token, until });
+    world.input(b, Input::Cancel { request: RequestId(7) });
     world.run(Duration::from_secs(3));
     assert!(world.replies.is_empty());
 }
@@ -574,10 +574,10 @@ fn a_cancelled_await_is_not_answered() {
 fn undecodable_frames_are_reported_and_close_the_connection() {
     let (mut world, a, b) = pair();
     let ping = wire::encode(&wire::Frame::Membership(chinwag_membership::Message::Want(vec![])));
-    world.give(a, Input::Frame { from: b, lane: Lane::Probe, bytes: ping });
-    world.give(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![] });
-    world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![7, 0] });
-    world.give(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![PROTOCOL_VERSION as u8, 0xff] });
+    world.input(a, Input::Frame { from: b, lane: Lane::Probe, bytes: ping });
+    world.input(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![] });
+    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![7, 0] });
+    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![PROTOCOL_VERSION as u8, 0xff] });
     let faults: Vec<_> = world
         .events
         .iter()
@@ -589,7 +589,7 @@ fn undecodable_frames_are_reported_and_close_the_connection() {
     assert!(matches!(faults[3], FrameError::Wire(WireError::Decode(DecodeError::Malformed(_)))));
     assert!(world.closed.is_empty());
     for _ in 4..BAD_FRAMES_MAX {
-        world.give(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![0] });
+        world.input(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![0] });
     }
     assert_eq!(world.closed, [(a, b)], "after {BAD_FRAMES_MAX} of them");
 }
@@ -603,9 +603,9 @@ fn a_frame_with_trailing_bytes_is_refused() {
 }
 
 #[test]
-fn a_goodbye_is_received_and_followed_by_departure() {
+fn a_peer_sees_a_node_that_shuts_down_as_stopped() {
     let (mut world, a, b) = pair();
-    world.give(a, Membership::Stop);
+    world.input(a, Membership::Stop);
     world.run(Duration::from_millis(500));
     assert_eq!(world.node(b).membership().member(world.now(), &a).unwrap().state, State::Stopped);
 }
@@ -613,7 +613,7 @@ fn a_goodbye_is_received_and_followed_by_departure() {
 proptest! {
     /// No bytes from a peer make a node panic, on any lane; a decoded frame is encoded as itself.
     #[test]
-    fn any_bytes_are_a_frame_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200), lane in 0usize..3) {
+    fn random_bytes_round_trip_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200), lane in 0usize..3) {
         let lane = Lane::ALL[lane];
         let framed = [&[PROTOCOL_VERSION as u8], bytes.as_slice()].concat();
         if let Ok(frame) = wire::decode(lane, &framed) {

@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 /// A frame between two nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Frame {
-    /// Of the membership protocol.
+    /// A message of the membership protocol.
     Membership(chinwag_membership::Message),
-    /// Of the replication protocol.
+    /// A message of the replication protocol.
     Gossip(chinwag_gossip::Message),
-    /// Of the DHT.
+    /// A message of the DHT.
     Dht(chinwag_dht::Message),
 }
 
-/// Why decoding failed.
+/// The reason why a frame can't be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// No bytes.
@@ -46,8 +46,8 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
     codec::encode(&(VERSION, frame))
 }
 
-/// Checks the signatures in a received frame ahead, on another thread than the node's. The node, which judges the frame, then
-/// finds them in the verifier's memory.
+/// Checks the signatures in a received frame ahead, on another thread than the node's. The node, which accepts or refuses
+/// the frame, then finds them in the verifier's cache.
 pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) {
     if lane != Lane::Probe
         && may_be_signed(bytes)

@@ -1,6 +1,6 @@
 //! Measurements, and the phi computed from them.
 //!
-//! - Time-outs: RFC 6298 (smoothed round trip plus four deviations, backed off when it proves too short).
+//! - Timeouts: RFC 6298 (smoothed round trip plus four deviations, backed off when it proves too short).
 //! - Phi between probes: Hayashibara, Défago, Yared, Katayama, "The phi accrual failure detector" (2004): -log10 of the
 //!   probability that an arrival is later than now, given the arrival history.
 //! - Phi of an investigation, which decides: `max(0, -log10(p^n + S(t)))`. A live member may be silent because n probes
@@ -10,9 +10,9 @@
 use chinwag_base::{Moment, RttEstimator};
 use std::time::Duration;
 
-/// A shorter time-out would measure the scheduler of a busy machine.
+/// A shorter timeout would measure the scheduler of a busy machine.
 pub(crate) const RTO_MIN: Duration = Duration::from_millis(50);
-/// A longer time-out would delay a suspicion by more than a lost probe does.
+/// A longer timeout would delay a suspicion by more than a lost probe does.
 pub(crate) const RTO_MAX: Duration = Duration::from_secs(2);
 /// Bounds for the measured loss probability: a few lucky samples prove little, and a very lossy link must not disable
 /// detection.
@@ -40,7 +40,7 @@ impl RoundTrip {
         self.backoff = 0;
     }
 
-    /// Records an ack that arrived after the time-out. It is no sample (Karn's algorithm), but the time-out was too
+    /// Records an ack that arrived after the timeout. It is no sample (Karn's algorithm), but the timeout was too
     /// short.
     pub(crate) fn back_off(&mut self) {
         self.backoff = (self.backoff + 1).min(6);
@@ -50,9 +50,9 @@ impl RoundTrip {
         self.estimator.smoothed()
     }
 
-    /// Retransmission time-out, or `initial` before the first measurement. RFC 6298 adds at least the clock
+    /// Retransmission timeout, or `initial` before the first measurement. RFC 6298 adds at least the clock
     /// granularity; this adds at least one more round trip, because a few similar samples would otherwise give a
-    /// time-out that the next ack misses, and an investigation costs more than the longer wait.
+    /// timeout that the next ack misses, and an investigation costs more than the longer wait.
     pub(crate) fn rto(&self, initial: Duration) -> Duration {
         let base = self.smoothed().and_then(|smoothed| self.estimator.rto(smoothed)).unwrap_or(initial);
         (base.clamp(RTO_MIN, RTO_MAX) * (1 << self.backoff)).min(RTO_MAX)
@@ -146,8 +146,8 @@ pub(crate) fn time_to_phi(
     threshold: f64,
     stall_mean: Duration,
 ) -> Option<Duration> {
-    let room = 10f64.powf(-threshold) - loss.powi(i32::try_from(failures).unwrap_or(i32::MAX));
-    (room > 0.0).then(|| stall_mean.mul_f64((-room.ln()).max(0.0)))
+    let remaining = 10f64.powf(-threshold) - loss.powi(i32::try_from(failures).unwrap_or(i32::MAX));
+    (remaining > 0.0).then(|| stall_mean.mul_f64((-remaining.ln()).max(0.0)))
 }
 
 /// Whether `phi` reaches `threshold`, within rounding error.
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn time_outs_follow_rfc_6298() {
+    fn timeouts_follow_rfc_6298() {
         let mut rtt = RoundTrip::default();
         assert_eq!(rtt.rto(ms(300)), ms(300));
         rtt.sample(ms(100)); // srtt 100, rttvar 50
@@ -203,10 +203,10 @@ mod tests {
     }
 
     #[test]
-    fn the_time_to_a_phi_is_its_inverse() {
+    fn time_to_phi_is_the_inverse_of_phi() {
         let t = time_to_phi(0.01, 9, 8.0, ms(300)).unwrap();
         assert!(near(phi(0.01, 9, t, Some(ms(300))), 8.0));
-        assert_eq!(time_to_phi(0.01, 4, 8.0, ms(300)), None, "0.01^4 alone uses up the room");
+        assert_eq!(time_to_phi(0.01, 4, 8.0, ms(300)), None, "0.01^4 alone reaches the threshold");
     }
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_grows_suspicious_by_the_history_of_arrivals() {
+    fn arrival_phi_grows_with_the_silence() {
         let mut arrivals = Arrivals::default();
         (0..20).for_each(|n| arrivals.sample(Moment::from_millis(n * 1_000)));
         let at = |millis: u64| arrivals.phi(Moment::from_millis(19_000 + millis), ms(300));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_is_learned_within_its_bounds() {
+    fn the_loss_estimate_stays_within_its_bounds() {
         let mut loss = LossRate::default();
         assert_eq!(loss.get(), LOSS_MIN);
         (0..1_000).for_each(|n| loss.sample(n % 5 == 0));

@@ -39,7 +39,7 @@ impl AccessSync {
             cx.peers().into_iter().for_each(|peer| send(cx, peer, Lane::Gossip, new));
         };
         let Some(new) = access::merge(cx, view, &changes, forward) else {
-            return cx.refuse_frame(from, "a notice of the roll that no admin has signed");
+            return cx.refuse_frame(from, "an access change that no admin has signed");
         };
         if let Some(last) = new.last() {
             self.newest = Some(last.clone());

@@ -1,4 +1,4 @@
-//! Long absences, goodbyes across restarts, false deaths, and repeated accusations.
+//! Long absences, shutdowns across restarts, false deaths, and repeated accusations.
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, overlay, record, s};
 use crate::*;
@@ -7,7 +7,7 @@ use chinwag_base::{Core, Grant, Moment, NodeId, Role};
 const HOUR: u64 = 3_600;
 
 /// A network in which ten minutes are a long absence.
-fn impatient(seed: u64, count: usize) -> Network {
+fn with_short_absence(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.config.long_absence = s(600);
     network.grow(count, s(5))
@@ -29,14 +29,14 @@ fn downs(network: &Network, of: usize) -> usize {
     network.accusations(of).iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count()
 }
 
-/// A laptop that was away for weeks, and two halves that have convicted each other.
+/// A laptop that was away for weeks, and two halves that have declared each other down.
 #[test]
-fn members_find_each_other_after_a_long_absence() {
+fn members_reconnect_after_a_long_partition() {
     for (count, seeds) in [(4, 5), (10, 3)] {
         let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| *n < 3 || *n < count / 2);
         for seed in 0..seeds {
-            let mut network = impatient(seed, count);
-            network.part(&left, &right);
+            let mut network = with_short_absence(seed, count);
+            network.partition(&left, &right);
             network.run(s(HOUR / 2));
             for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
                 assert_eq!([network.state(l, r), network.state(r, l)], [Some(State::Down); 2]);
@@ -59,9 +59,9 @@ fn members_find_each_other_after_a_long_absence() {
 }
 
 #[test]
-fn a_member_that_is_away_is_dialled_rarely() {
-    let (mut alone, friend, now) =
-        alone_with_a_memory(Config { long_absence: s(600), ..Config::new(overlay()) });
+fn a_long_absent_member_is_dialled_rarely() {
+    let (mut alone, stored, now) =
+        alone_with_a_stored_member(Config { long_absence: s(600), ..Config::new(overlay()) });
     let mut dials = Vec::new();
     run(&mut alone, now, now + s(6 * HOUR), |alone, at, output| {
         if let Output::Dial { peer, .. } = output {
@@ -69,7 +69,7 @@ fn a_member_that_is_away_is_dialled_rarely() {
             alone.handle(at, Input::DialFailed { peer, why: DialFailure::TimedOut });
         }
     });
-    assert_eq!(alone.member(now + s(6 * HOUR), &friend).unwrap().offline_for, Some(s(6 * HOUR)));
+    assert_eq!(alone.member(now + s(6 * HOUR), &stored).unwrap().offline_for, Some(s(6 * HOUR)));
     let gap = |from: u64, to: u64| {
         let gaps: Vec<_> =
             dials.windows(2).filter(|d| d[0] >= now + s(from) && d[1] <= now + s(to)).collect();
@@ -127,10 +127,10 @@ fn a_newcomer_learns_of_offline_members_and_never_takes_them_for_alive() {
 }
 
 #[test]
-fn a_newcomer_that_restarts_before_it_has_the_list_still_lacks_it() {
+fn a_partial_view_stays_partial_across_a_restart() {
     let mut network = mostly_offline(2);
     let newcomer = network.add_as(invitee(4));
-    network.tell(newcomer, 0, Update::Record(network.record(0)));
+    network.inject(newcomer, 0, Update::Record(network.record(0)));
     network.cut.extend([(newcomer, 0), (newcomer, 3)]);
     network.run(s(30));
     network.kill(newcomer);
@@ -141,27 +141,27 @@ fn a_newcomer_that_restarts_before_it_has_the_list_still_lacks_it() {
 
 #[test]
 fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards() {
-    for says_goodbye in [false, true] {
-        let mut network = Network::grown(Profile::Lan, 3, 4, s(5));
-        network.part(&[0, 1, 4], &[2, 3]);
+    for announces_shutdown in [false, true] {
+        let mut network = Network::converged(Profile::Lan, 3, 4, s(5));
+        network.partition(&[0, 1, 4], &[2, 3]);
         network.add(4);
         network.seed(4, 0);
         network.run(s(5));
-        if says_goodbye {
+        if announces_shutdown {
             network.handle(4, Input::Stop);
             network.run(s(1));
         }
         network.kill(4);
         network.run(s(5));
         network.cut.clear();
-        let expected = Some(if says_goodbye { State::Stopped } else { State::Down });
+        let expected = Some(if announces_shutdown { State::Stopped } else { State::Down });
         network.wait_for(s(90), |network| (0..4).all(|n| network.state(n, 4) == expected));
     }
 }
 
 #[test]
-fn two_members_that_stopped_together_find_each_other_again() {
-    let mut network = Network::grown(Profile::Lan, 4, 2, s(5));
+fn two_members_that_stopped_together_reconnect() {
+    let mut network = Network::converged(Profile::Lan, 4, 2, s(5));
     (0..2).for_each(|n| network.handle(n, Input::Stop));
     network.run(s(1));
     (0..2).for_each(|n| network.kill(n));
@@ -170,7 +170,7 @@ fn two_members_that_stopped_together_find_each_other_again() {
 }
 
 #[test]
-fn the_time_offline_is_summed_over_restarts_and_ends_with_a_return() {
+fn offline_time_is_summed_over_restarts_and_cleared_on_return() {
     let mut network = mostly_offline(5);
     let hours =
         |network: &Network| network.belief(0, 1).unwrap().offline_for.map(|time| time.as_secs() / HOUR);
@@ -189,8 +189,8 @@ fn the_time_offline_is_summed_over_restarts_and_ends_with_a_return() {
 }
 
 #[test]
-fn a_goodbye_survives_a_restart() {
-    let mut network = impatient(1, 3);
+fn the_stopped_state_of_peers_survives_a_restart() {
+    let mut network = with_short_absence(1, 3);
     for n in [1, 2] {
         network.handle(n, Input::Stop);
         network.run(s(3));
@@ -204,8 +204,8 @@ fn a_goodbye_survives_a_restart() {
     network.run(s(300));
     assert_eq!(network.frames, frames);
     assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
-    network.tell(0, 2, Update::Record(record(1, 1, 1)));
-    assert_eq!(network.state(0, 1), Some(State::Stopped), "old news does not bring it back");
+    network.inject(0, 2, Update::Record(record(1, 1, 1)));
+    assert_eq!(network.state(0, 1), Some(State::Stopped), "an old record does not bring it back");
     network.run(s(2 * HOUR));
     assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "no timer removes a member");
 }
@@ -214,10 +214,10 @@ fn a_goodbye_survives_a_restart() {
 fn a_false_claim_about_a_connected_member_is_checked_first() {
     for count in [3, 5, 12] {
         for seed in 0..10 {
-            let mut network = Network::grown(Profile::Lan, seed, count, s(5) + ms(seed * 171));
+            let mut network = Network::converged(Profile::Lan, seed, count, s(5) + ms(seed * 171));
             for _ in 0..5 {
                 let update = claim(&network, 2, Verdict::Down);
-                (1..count).filter(|n| *n != 2).for_each(|n| network.tell(n, 0, update.clone()));
+                (1..count).filter(|n| *n != 2).for_each(|n| network.inject(n, 0, update.clone()));
                 network.run(s(2));
             }
             assert_eq!(downs(&network, 2), 0, "{:?}", network.accusations(2));
@@ -231,10 +231,10 @@ fn a_false_claim_about_a_connected_member_is_checked_first() {
 }
 
 #[test]
-fn many_false_claims_at_once_convict_no_member() {
-    let mut network = Network::grown(Profile::Lan, 1, 80, s(5));
-    let lies: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
-    let (from, message) = (network.id(0), Message::Updates(lies));
+fn many_false_claims_at_once_mark_no_member_down() {
+    let mut network = Network::converged(Profile::Lan, 1, 80, s(5));
+    let claims: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
+    let (from, message) = (network.id(0), Message::Updates(claims));
     network.handle(1, Input::Message { from, message });
     network.run(s(20));
     assert!((2..80).all(|n| downs(&network, n) == 0));
@@ -244,11 +244,11 @@ fn many_false_claims_at_once_convict_no_member() {
 #[test]
 fn a_true_claim_shortens_our_own_detection() {
     for seed in 0..5 {
-        let mut network = Network::grown(Profile::Lan, seed, 6, s(10));
-        network.vanish(2);
+        let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
+        network.unplug(2);
         network.run(ms(300));
         let update = claim(&network, 2, Verdict::Down);
-        network.tell(1, 0, update);
+        network.inject(1, 0, update);
         let believed = network.wait_for(s(5), |n| n.state(1, 2) == Some(State::Down));
         assert!((ms(20)..s(2)).contains(&believed), "{believed:?}");
         network.run(s(2));
@@ -258,11 +258,11 @@ fn a_true_claim_shortens_our_own_detection() {
 
 #[test]
 fn repeated_accusations_are_refuted_a_few_times_a_second() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     let before = network.membership(2).record().version().incarnation.get();
     for _ in 0..1_000 {
         let update = claim(&network, 2, Verdict::Suspect);
-        network.tell(2, 0, update);
+        network.inject(2, 0, update);
         network.run(ms(10));
     }
     let last = network.membership(2).record().version().incarnation.get();
@@ -274,12 +274,12 @@ fn repeated_accusations_are_refuted_a_few_times_a_second() {
 }
 
 /// A node that starts alone and remembers one member.
-fn alone_with_a_memory(config: Config) -> (Membership, NodeId, Moment) {
+fn alone_with_a_stored_member(config: Config) -> (Membership, NodeId, Moment) {
     let now = Moment::from_millis(1);
-    let friend = record(1, 1, 1);
-    let members = vec![StoredMember { record: friend.clone(), offline_for: s(0) }];
+    let stored = record(1, 1, 1);
+    let members = vec![StoredMember { record: stored.clone(), offline_for: s(0) }];
     let recovered = StoredMembers { members, ..StoredMembers::default() };
-    (Membership::new(config, identity(0, 1), recovered, 1, now), friend.id(), now)
+    (Membership::new(config, identity(0, 1), recovered, 1, now), stored.id(), now)
 }
 
 fn run(
@@ -302,34 +302,34 @@ fn run(
 
 #[test]
 fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
-    let (mut alone, from, mut now) = alone_with_a_memory(Config::new(overlay()));
-    let mut pages: Vec<(Moment, u64)> = Vec::new();
+    let (mut alone, from, mut now) = alone_with_a_stored_member(Config::new(overlay()));
+    let mut snapshots: Vec<(Moment, u64)> = Vec::new();
     let mut note = |at: Moment, output: Output| match output {
         Output::Store { members, .. } => {
-            pages.push((at, members.members[0].record.version().incarnation.get()))
+            snapshots.push((at, members.members[0].record.version().incarnation.get()))
         }
-        Output::ShutdownReady => pages.push((at, 0)),
+        Output::ShutdownReady => snapshots.push((at, 0)),
         _ => {}
     };
-    let say = |alone: &mut Membership, now, incarnation: u64| {
+    let receive = |alone: &mut Membership, now, incarnation: u64| {
         let message = Message::Updates(vec![Update::Record(record(1, 1, incarnation))]);
         alone.handle(now, Input::Message { from, message });
     };
     alone.handle(now, Input::Connected { peer: from });
     for incarnation in 2..=302 {
-        say(&mut alone, now, incarnation);
+        receive(&mut alone, now, incarnation);
         run(&mut alone, now, now + ms(10), |_, at, out| note(at, out));
         now += ms(10);
     }
     run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
     now += ms(1_200);
     // The last record before the process exits.
-    (303..=305).for_each(|incarnation| say(&mut alone, now, incarnation));
+    (303..=305).for_each(|incarnation| receive(&mut alone, now, incarnation));
     alone.handle(now, Input::Stop);
     run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));
-    let [rest @ .., (_, last), (_, 0)] = &pages[..] else { panic!("{pages:?}") };
+    let [rest @ .., (_, last), (_, 0)] = &snapshots[..] else { panic!("{snapshots:?}") };
     assert_eq!(*last, 305);
-    assert!((4..=6).contains(&rest.len()), "{pages:?}");
-    assert!(rest.windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{pages:?}");
-    assert_eq!(rest[rest.len() - 1].1, 302, "{pages:?}");
+    assert!((4..=6).contains(&rest.len()), "{snapshots:?}");
+    assert!(rest.windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{snapshots:?}");
+    assert_eq!(rest[rest.len() - 1].1, 302, "{snapshots:?}");
 }

@@ -1,4 +1,4 @@
-//! Joining, killing, stopping, leaving, restarting: the first experiments with three to five daemons.
+//! Joins, crashes, stalls, shutdowns and restarts in an overlay of two to five members.
 
 use crate::tests::network::{Network, World, ms, s};
 use crate::{Event, Input, Profile, State};
@@ -6,7 +6,7 @@ use crate::{Event, Input, Profile, State};
 /// Twenty runs, half with the latency of a network, half with that of one machine.
 fn each_network(count: usize, scenario: impl Fn(u64, Network)) {
     for seed in 0..10 {
-        scenario(seed, Network::grown(Profile::Lan, seed, count, s(10) + ms(seed * 173)));
+        scenario(seed, Network::converged(Profile::Lan, seed, count, s(10) + ms(seed * 173)));
         scenario(seed, Network::on_loopback(seed, count, s(10) + ms(seed * 173)));
     }
 }
@@ -52,7 +52,7 @@ fn a_killed_process_is_down_at_once_and_alive_once_restarted() {
 }
 
 #[test]
-fn a_stopped_process_is_suspected_alone_and_is_back_when_it_runs_again() {
+fn a_suspended_process_is_declared_down_and_refutes_on_resuming() {
     for count in SIZES {
         each_network(count, |seed, mut network| {
             network.pause(1);
@@ -89,7 +89,7 @@ fn a_short_stall_causes_no_lasting_suspicion() {
 }
 
 #[test]
-fn all_restart_and_find_each_other_by_their_address_books() {
+fn members_reconnect_from_stored_records_after_all_restart() {
     each_network(4, |_, mut network| {
         (0..4).for_each(|n| network.kill(n));
         network.run(s(1));
@@ -102,8 +102,8 @@ fn all_restart_and_find_each_other_by_their_address_books() {
 }
 
 #[test]
-fn a_member_known_only_from_the_address_book_is_down_and_unverified() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+fn a_member_known_only_from_disk_is_down_and_unverified() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     (0..3).for_each(|n| network.kill(n));
     network.restart(0, 0);
     network.restart(1, 1);
@@ -112,15 +112,19 @@ fn a_member_known_only_from_the_address_book_is_down_and_unverified() {
     assert!(absent.state == State::Down && absent.unverified, "{absent:?}");
     network.restart(2, 2);
     let took = network.wait_for(s(2), Network::is_complete);
-    assert!(took <= s(1), "it dials by its own book: {took:?}");
+    assert!(took <= s(1), "it dials from its stored records: {took:?}");
 }
 
 #[test]
-fn with_two_members_a_long_stop_is_no_death() {
+fn with_two_members_a_20_second_stall_causes_no_accusation() {
     each_network(2, |_, mut network| {
         network.pause(1);
         network.run(s(20));
-        assert_eq!(network.state(0, 1), Some(State::Alive), "without verifiers it takes half a minute");
+        assert_eq!(
+            network.state(0, 1),
+            Some(State::Alive),
+            "without indirect probers it takes half a minute"
+        );
         assert!(network.belief(0, 1).unwrap().phi > 8.0, "but phi shows it");
         network.resume(1);
         network.run(s(2));
@@ -130,25 +134,25 @@ fn with_two_members_a_long_stop_is_no_death() {
 }
 
 #[test]
-fn a_goodbye_is_heard_by_all() {
+fn a_shutdown_announcement_reaches_all_members() {
     for seed in 0..10 {
-        let mut network = Network::grown(Profile::Lan, seed, 5, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 5, s(10));
         network.handle(2, Input::Stop);
         let took =
             network.wait_for(s(1), |n| n.running().iter().all(|&a| n.state(a, 2) == Some(State::Stopped)));
         assert!(took < ms(500), "{took:?}");
-        network.wait_for(s(1), |n| n.nodes[2].departed.is_some());
+        network.wait_for(s(1), |n| n.nodes[2].shutdown_at.is_some());
         network.kill(2);
         network.run(s(30));
-        assert!(network.accusations(2).is_empty(), "leaving is no failure");
+        assert!(network.accusations(2).is_empty(), "a shutdown is no failure");
         assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(State::Stopped)));
     }
 }
 
 #[test]
-fn with_two_members_silence_alone_decides_late() {
+fn with_two_members_a_crash_is_detected_by_the_silence_timeout() {
     for seed in 0..5 {
-        let mut network = Network::grown(Profile::Lan, seed, 2, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 2, s(10));
         network.kill(1);
         let took = network.wait_for(s(40), |n| n.state(0, 1) == Some(State::Down));
         assert!((s(29)..s(33)).contains(&took), "{took:?}");
@@ -162,7 +166,7 @@ fn with_two_members_silence_alone_decides_late() {
 fn the_death_of_most_members_is_detected_by_the_rest() {
     for (count, dead) in [(3, vec![1, 2]), (5, vec![1, 2, 4])] {
         for seed in 0..5 {
-            let mut network = Network::grown(Profile::Lan, seed, count, s(10));
+            let mut network = Network::converged(Profile::Lan, seed, count, s(10));
             dead.iter().for_each(|n| network.kill(*n));
             let took = network.wait_for(s(40), |n| {
                 n.running().iter().all(|&a| dead.iter().all(|&d| n.state(a, d) == Some(State::Down)))

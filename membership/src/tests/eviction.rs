@@ -1,4 +1,4 @@
-//! Evictions, and grants for present members.
+//! Evictions, and grants for existing members.
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 /// `count` nodes, the first of which is an admin.
-fn grown(seed: u64, count: usize) -> Network {
+fn converged(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.admins.insert(0);
     network.grow(count, s(5))
@@ -33,22 +33,22 @@ fn evict(network: &mut Network, of: usize) {
 }
 
 fn evictions(network: &Network, of: usize) -> usize {
-    let gone = network.id(of);
-    let is_told = |event: &Event| matches!(event, Event::Evicted { id, .. } if *id == gone);
-    network.events.iter().filter(|(.., event)| is_told(event)).count()
+    let removed = network.id(of);
+    let is_eviction = |event: &Event| matches!(event, Event::Evicted { id, .. } if *id == removed);
+    network.events.iter().filter(|(.., event)| is_eviction(event)).count()
 }
 
 #[test]
 fn an_evicted_member_is_out_everywhere_within_a_second_and_stays_out() {
     for seed in 0..5 {
-        let mut network = grown(seed, 30);
-        let gone = network.id(7);
+        let mut network = converged(seed, 30);
+        let removed = network.id(7);
         evict(&mut network, 7);
         let is_out = |network: &Network| {
             let others = network.running().into_iter().filter(|n| *n != 7);
             others
                 .into_iter()
-                .all(|n| network.state(n, 7).is_none() && !network.membership(n).is_connected(&gone))
+                .all(|n| network.state(n, 7).is_none() && !network.membership(n).is_connected(&removed))
         };
         let informed = |network: &Network| {
             let admin = network.membership(0);
@@ -68,25 +68,25 @@ fn an_evicted_member_is_out_everywhere_within_a_second_and_stays_out() {
 }
 
 #[test]
-fn a_member_that_was_away_learns_of_an_eviction_at_its_first_contact() {
-    let mut network = grown(1, 5);
+fn an_offline_member_learns_of_an_eviction_at_its_first_contact() {
+    let mut network = converged(1, 5);
     network.kill(3);
     network.run(s(1));
     evict(&mut network, 4);
     network.run(s(20));
-    // The evicted one is the first to greet the member that returns.
+    // The evicted one is the first to connect to the member that returns.
     network.cut.extend([0, 1, 2].into_iter().flat_map(|n| [(n, 3), (3, n)]));
     network.restart(3, 3);
     network.run(s(2));
     network.cut.clear();
-    let gone = network.id(4);
-    network.wait_for(s(60), |network| network.membership(3).roll().eviction(&gone).is_some());
-    assert!(!network.membership(3).is_connected(&gone) && network.state(3, 4).is_none());
+    let removed = network.id(4);
+    network.wait_for(s(60), |network| network.membership(3).roll().eviction(&removed).is_some());
+    assert!(!network.membership(3).is_connected(&removed) && network.state(3, 4).is_none());
 }
 
 #[test]
 fn an_eviction_survives_lost_frames() {
-    let mut network = grown(2, 12);
+    let mut network = converged(2, 12);
     network.loss = 0.5;
     evict(&mut network, 7);
     let others: Vec<usize> = network.running().into_iter().filter(|n| *n != 7).collect();
@@ -120,7 +120,7 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
 
 #[test]
 fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
-    let mut network = grown(4, 1);
+    let mut network = converged(4, 1);
     for n in [1, 2] {
         network.add_as(Identity { grant: grant(&founder(), n, Role::Member), ..identity(n, 1) });
         network.seed(n, 0);
@@ -134,8 +134,8 @@ fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
 }
 
 #[test]
-fn a_forged_notice_is_refused() {
-    let mut network = grown(5, 3);
+fn a_forged_eviction_is_refused() {
+    let mut network = converged(5, 3);
     let member = identity(1, 1);
     assert!(
         Eviction::by_admin(&member.keypair, member.grant, network.id(2), identity(2, 1).name, NOW).is_err()
@@ -153,8 +153,8 @@ fn a_forged_notice_is_refused() {
 }
 
 #[test]
-fn a_guest_is_out_when_its_time_is_over_until_it_is_prolonged() {
-    let mut network = grown(6, 3);
+fn an_expired_guest_is_removed_until_its_grant_is_extended() {
+    let mut network = converged(6, 3);
     let until = |ms| {
         let by = founder();
         let grant =
@@ -164,18 +164,18 @@ fn a_guest_is_out_when_its_time_is_over_until_it_is_prolonged() {
     let guest = Identity { grant: until(5_000), ..identity(3, 1) };
     network.add_as(guest);
     network.seed(3, 0);
-    let tell_time = |network: &mut Network, ms| {
+    let set_wall_clock = |network: &mut Network, ms| {
         (0..4).for_each(|n| network.handle(n, Input::Wall(NOW.plus_ms(ms))));
         network.run(s(5));
     };
-    tell_time(&mut network, 0);
+    set_wall_clock(&mut network, 0);
     assert!(network.is_complete());
-    tell_time(&mut network, 5_000);
+    set_wall_clock(&mut network, 5_000);
     assert_eq!([0, 1, 2].map(|n| network.state(n, 3)), [None; 3]);
     assert!(!network.membership(0).is_connected(&network.id(3)));
-    tell_time(&mut network, 4_000);
+    set_wall_clock(&mut network, 4_000);
     assert!(network.is_complete(), "a clock that is set right admits it again");
-    tell_time(&mut network, 5_000);
+    set_wall_clock(&mut network, 5_000);
     network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(until(60_000)))]));
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());

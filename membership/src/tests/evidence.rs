@@ -9,11 +9,11 @@ fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
 }
 
 #[test]
-fn a_verdict_can_be_explained() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
-    network.vanish(2);
+fn the_evidence_log_lists_the_probes_behind_a_verdict() {
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
+    network.unplug(2);
     network.run(s(15));
-    let mut convicted = 0;
+    let mut declared_down = 0;
     for n in [0, 1, 3, 4] {
         let me = network.id(n);
         let all = of(&network, n, 2);
@@ -24,7 +24,7 @@ fn a_verdict_can_be_explained() {
         assert!(accused(State::Suspect).is_some_and(|suspect| suspect < down), "{n}: {all:?}");
         // A member that reached the verdict itself has asked three verifiers and received their NACKs.
         if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
-            convicted += 1;
+            declared_down += 1;
             let nacks = |e: &&&Evidence| {
                 matches!(e, Evidence::IndirectProbeResult { result: ProbeResult::Silent, .. })
             };
@@ -33,7 +33,7 @@ fn a_verdict_can_be_explained() {
             assert!(all[..down].iter().any(|e| matches!(e, Evidence::IndirectProbesSent(_))), "{all:?}");
         }
     }
-    assert!(convicted > 0);
+    assert!(declared_down > 0);
     network.restart(2, 2);
     network.run(s(40));
     for n in [0, 1, 3, 4] {
@@ -43,14 +43,14 @@ fn a_verdict_can_be_explained() {
 }
 
 #[test]
-fn a_failed_link_and_a_stall_are_told_apart() {
-    let mut cut = Network::grown(Profile::Lan, 1, 3, s(10));
-    cut.part(&[0], &[1, 2]);
+fn the_evidence_log_distinguishes_an_outage_from_a_stall() {
+    let mut cut = Network::converged(Profile::Lan, 1, 3, s(10));
+    cut.partition(&[0], &[1, 2]);
     cut.run(s(8));
     cut.cut.clear();
     cut.run(s(8));
-    let mut paused = Network::grown(Profile::Lan, 1, 3, s(10));
-    paused.vanish(2);
+    let mut paused = Network::converged(Profile::Lan, 1, 3, s(10));
+    paused.unplug(2);
     paused.run(s(2));
     paused.pause(0);
     paused.run(s(4));
@@ -66,12 +66,12 @@ fn a_failed_link_and_a_stall_are_told_apart() {
 }
 
 #[test]
-fn silence_and_its_end_can_be_explained() {
-    let mut network = Network::grown(Profile::Lan, 1, 2, s(10));
+fn the_evidence_log_lists_a_silence_timeout_and_the_return() {
+    let mut network = Network::converged(Profile::Lan, 1, 2, s(10));
     network.pause(1);
     network.run(s(60));
-    let given_up = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(30));
-    assert!(of(&network, 0, 1).into_iter().any(given_up), "{:?}", of(&network, 0, 1));
+    let is_timeout = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(30));
+    assert!(of(&network, 0, 1).into_iter().any(is_timeout), "{:?}", of(&network, 0, 1));
     network.resume(1);
     network.run(s(5));
     let end = of(&network, 0, 1).last().copied();

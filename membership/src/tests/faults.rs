@@ -1,4 +1,4 @@
-//! Cut links, stalls, partitions, loss: no healthy member is convicted, and the overlay heals.
+//! Cut links, stalls, partitions, loss: no healthy member is declared down, and the overlay heals.
 
 use crate::tests::network::{Network, World, identity, ms, overlay, s};
 use crate::{Config, Event, Input, Membership, Profile, State, StoredMembers, Update};
@@ -7,7 +7,7 @@ use crate::{Config, Event, Input, Membership, Profile, State, StoredMembers, Upd
 fn a_link_cut_one_way_causes_no_accusation() {
     for count in [5, 12] {
         for seed in 0..5 {
-            let mut network = Network::grown(Profile::Lan, seed, count, s(10));
+            let mut network = Network::converged(Profile::Lan, seed, count, s(10));
             network.cut.insert((1, 2));
             network.run(s(120));
             assert!((0..count).all(|n| network.accusations(n).is_empty()), "{:?}", network.accusations(2));
@@ -16,10 +16,10 @@ fn a_link_cut_one_way_causes_no_accusation() {
 }
 
 #[test]
-fn a_member_that_verifiers_reach_is_investigated_once_a_turn() {
+fn a_one_way_cut_causes_one_investigation_per_ping() {
     // Node 1 receives nothing from node 2; all others do.
     for count in [3, 12] {
-        let mut network = Network::grown(Profile::Lan, 1, count, s(10));
+        let mut network = Network::converged(Profile::Lan, 1, count, s(10));
         let frames = |network: &mut Network| {
             let before = network.frames;
             network.run(s(120));
@@ -35,7 +35,7 @@ fn a_member_that_verifiers_reach_is_investigated_once_a_turn() {
 
 #[test]
 fn a_record_too_large_for_an_ack_still_refutes() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     let word = "w".repeat(60);
     let tags = (10..26).map(|n| (format!("{n}{word}"), word.clone())).collect();
     network.handle(1, Input::Tags(tags));
@@ -49,11 +49,11 @@ fn a_record_too_large_for_an_ack_still_refutes() {
 }
 
 #[test]
-fn an_isolated_node_convicts_no_member() {
+fn an_isolated_node_gets_no_member_declared_down() {
     for seed in 0..5 {
-        let mut network = Network::grown(Profile::Lan, seed, 6, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
         let others = [0, 1, 3, 4, 5];
-        network.part(&[2], &others);
+        network.partition(&[2], &others);
         network.run(s(25));
         assert!(others.iter().all(|&n| network.state(n, 2) == Some(State::Down)), "{}", network.describe());
         assert!(others.iter().all(|&n| network.accusations(n).is_empty()), "{}", network.describe());
@@ -74,10 +74,10 @@ fn an_isolated_node_convicts_no_member() {
 }
 
 #[test]
-fn a_node_that_receives_nothing_convicts_no_member() {
+fn a_node_that_receives_nothing_accuses_no_member() {
     // Its frames arrive, but it receives none.
     for seed in 0..3 {
-        let mut network = Network::grown(Profile::Lan, seed, 6, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
         (0..6).filter(|n| *n != 2).for_each(|n| {
             network.cut.insert((n, 2));
         });
@@ -87,14 +87,14 @@ fn a_node_that_receives_nothing_convicts_no_member() {
 }
 
 #[test]
-fn silence_from_all_members_is_our_own_failure() {
+fn silence_of_all_members_counts_as_a_local_outage() {
     for seed in 0..5 {
-        let mut network = Network::grown(Profile::Lan, seed, 3, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 3, s(10));
         // Node 0 sends but receives nothing. When it hears node 2 again, node 1 is unreachable for a moment.
         network.cut.extend([(1, 0), (2, 0)]);
         network.run(s(8));
         network.cut.clear();
-        network.part(&[1], &[0, 2]);
+        network.partition(&[1], &[0, 2]);
         network.run(s(2));
         network.cut.clear();
         network.run(s(10));
@@ -103,20 +103,20 @@ fn silence_from_all_members_is_our_own_failure() {
         assert!(down.is_empty(), "seed {seed}: {down:?}");
         assert!(network.is_complete(), "{}", network.describe());
         // If both are really gone and one returns, the death of the other is still detected.
-        network.vanish(1);
+        network.unplug(1);
         network.kill(2);
         network.run(s(4));
         network.restart(2, 2);
         network.wait_for(s(15), |n| n.state(0, 1) == Some(State::Down));
         let stalls = network.events.iter().any(|(_, n, e)| *n == 0 && matches!(e, Event::SelfStalled { .. }));
-        assert!(!stalls, "that was not our own");
+        assert!(!stalls, "the silence was no local stall");
     }
 }
 
 #[test]
 fn a_local_stall_discards_collected_evidence() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
-    network.vanish(1);
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
+    network.unplug(1);
     network.wait_for(s(5), |n| n.belief(0, 1).unwrap().phi > 4.0);
     network.handle(0, Input::Stalled { lasted: s(2) });
     assert_eq!(network.belief(0, 1).unwrap().phi, 0.0);
@@ -128,27 +128,27 @@ fn a_local_stall_discards_collected_evidence() {
 /// It reads the queued claim before the queued refutation.
 #[test]
 fn a_queued_verdict_is_ignored_after_a_local_stall() {
-    let mut network = Network::grown(Profile::Lan, 1, 6, s(10));
+    let mut network = Network::converged(Profile::Lan, 1, 6, s(10));
     network.pause(1);
     network.run(s(1));
     network.pause(2);
     network.run(s(9));
-    assert_eq!(network.state(0, 1), Some(State::Down), "it has not admitted any stall");
+    assert_eq!(network.state(0, 1), Some(State::Down), "it has advertised no stall");
     network.resume(1);
     network.run(s(2));
     assert_eq!(network.state(0, 1), Some(State::Alive));
-    network.vanish(3);
+    network.unplug(3);
     network.run(s(9));
     network.resume(2);
     let wrong = |(_, by, e): &(_, usize, &Event)| *by == 2 && matches!(e, Event::Down { .. });
     assert!(!network.accusations(1).iter().any(wrong));
-    let told = network.wait_for(s(5), |n| n.state(2, 3) == Some(State::Down));
-    assert!(told <= s(5), "a true one is told again: {told:?}");
+    let took = network.wait_for(s(5), |n| n.state(2, 3) == Some(State::Down));
+    assert!(took <= s(5), "a true claim arrives again: {took:?}");
 }
 
 #[test]
 fn a_stale_member_learns_from_the_beliefs_on_pings() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     let port = |port: u16| vec![format!("/ip4/10.0.0.9/tcp/{port}").parse().unwrap()];
     network.handle(2, Input::Addresses(port(9)));
     let two = network.id(2);
@@ -158,13 +158,13 @@ fn a_stale_member_learns_from_the_beliefs_on_pings() {
 }
 
 #[test]
-fn what_news_missed_is_found_by_digests() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
-    // Only node 1 learns of an unreachable member, and its news is lost.
-    let stranger =
+fn digests_repair_a_lost_broadcast() {
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
+    // Only node 1 learns of an unreachable member, and its broadcast is lost.
+    let outsider =
         Membership::new(Config::new(overlay()), identity(9, 1), StoredMembers::default(), 1, network.now());
-    let id = stranger.me();
-    network.tell(1, 0, Update::Record(stranger.record().clone()));
+    let id = outsider.me();
+    network.inject(1, 0, Update::Record(outsider.record().clone()));
     network.membership_mut(1).drop_broadcast(&id);
     let knows = |network: &Network, n: usize| network.membership(n).member(network.now(), &id).is_some();
     assert!(knows(&network, 1) && !knows(&network, 0));
@@ -176,11 +176,11 @@ fn what_news_missed_is_found_by_digests() {
 fn partitions_heal() {
     for count in [4, 16] {
         for seed in 0..3 {
-            let mut network = Network::grown(Profile::Lan, seed, count, s(10));
+            let mut network = Network::converged(Profile::Lan, seed, count, s(10));
             let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| n % 2 == 0);
-            network.part(&left, &right);
+            network.partition(&left, &right);
             network.run(s(60));
-            assert!(!network.is_complete(), "the partition was felt");
+            assert!(!network.is_complete(), "the partition was detected");
             network.cut.clear();
             let healed = network.wait_for(s(60), Network::is_complete);
             network.run(s(60));
@@ -193,26 +193,26 @@ fn partitions_heal() {
 
 /// Five minutes in which 5 % of the members stall for `shortest` to `longest`, repeatedly.
 fn stall_some(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -> Network {
-    let mut network = Network::grown(Profile::Lan, seed, count, s(10));
+    let mut network = Network::converged(Profile::Lan, seed, count, s(10));
     network.loss = loss;
-    let ill = (count / 20).max(1);
+    let stalling = (count / 20).max(1);
     for round in 0..(300_000 / (longest + 5_000)) {
-        (1..=ill).for_each(|n| network.pause(n));
+        (1..=stalling).for_each(|n| network.pause(n));
         network.run(ms(shortest + (round * 7_919) % (longest - shortest)));
-        (1..=ill).for_each(|n| network.resume(n));
+        (1..=stalling).for_each(|n| network.resume(n));
         let rest = longest + 5_000 - shortest - (round * 7_919) % (longest - shortest);
         network.run(ms(rest));
     }
-    let convicted: Vec<_> = (0..count)
-        .filter(|n| !(1..=ill).contains(n))
+    let declared_down: Vec<_> = (0..count)
+        .filter(|n| !(1..=stalling).contains(n))
         .flat_map(|n| network.accusations(n).into_iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })))
         .collect();
-    assert!(convicted.is_empty(), "{convicted:?}");
+    assert!(declared_down.is_empty(), "{declared_down:?}");
     network
 }
 
 #[test]
-fn stalling_members_convict_no_healthy_member() {
+fn stalling_members_get_no_healthy_member_declared_down() {
     for seed in 0..2 {
         let mut network = stall_some(40, seed, 0.0, 1_000, 5_000);
         network.run(s(10));
@@ -222,23 +222,23 @@ fn stalling_members_convict_no_healthy_member() {
 }
 
 #[test]
-fn stalls_once_admitted_are_forgiven() {
+fn advertised_stalls_prevent_later_false_verdicts() {
     let network = stall_some(20, 7, 0.0, 3_000, 5_000);
-    let first_admission =
+    let first_stall =
         network.events.iter().find(|(_, n, e)| *n == 1 && matches!(e, Event::SelfStalled { .. })).unwrap().0;
-    let later = network.accusations(1).into_iter().filter(|(at, _, _)| *at > first_admission + s(10));
+    let later = network.accusations(1).into_iter().filter(|(at, _, _)| *at > first_stall + s(10));
     assert_eq!(later.filter(|(_, _, e)| matches!(e, Event::Down { .. })).count(), 0);
 }
 
 #[test]
 fn loss_causes_no_false_verdict_and_hides_no_death() {
     for (loss, seed) in [(0.05, 1), (0.2, 2), (0.2, 3)] {
-        let mut network = Network::grown(Profile::Lan, seed, 16, s(10));
+        let mut network = Network::converged(Profile::Lan, seed, 16, s(10));
         network.loss = loss;
         network.run(s(120));
         let downs = network.events.iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count();
         assert_eq!(downs, 0);
-        network.vanish(5);
+        network.unplug(5);
         network.wait_for(s(15), |n| n.running().iter().all(|&a| n.state(a, 5) == Some(State::Down)));
     }
 }

@@ -19,7 +19,7 @@ fn statement(n: usize, generation: u64, incarnation: u64) -> Statement {
 /// Node 1's error for a record relayed by node 0.
 fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<RecordError> {
     network.events.clear();
-    network.tell(1, 0, Update::Record(record.into()));
+    network.inject(1, 0, Update::Record(record.into()));
     network.events.iter().find_map(|(_, n, e)| match e {
         Event::RecordRefused { why, .. } if *n == 1 => Some(*why),
         _ => None,
@@ -39,31 +39,31 @@ fn members_of_an_older_version_stay_known() {
 
 #[test]
 fn only_a_members_own_record_is_accepted() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     let signed_by_another = Record::sign_statement(&keypair(0), grant(2), statement(2, 1, 9));
     assert_eq!(refusal(&mut network, signed_by_another), Some(RecordError::Forged));
     let borrowed = Record::sign_statement(&keypair(9), grant(2), statement(9, 1, 1));
     assert_eq!(refusal(&mut network, borrowed), Some(RecordError::Grant(GrantError::Borrowed)));
 
-    let stranger = Keypair::from_secret([3; 32]);
-    let foreign = Grant::by_root(&stranger, keypair(9).id(), Role::Member);
+    let outsider = Keypair::from_secret([3; 32]);
+    let foreign = Grant::by_root(&outsider, keypair(9).id(), Role::Member);
     let self_made = Record::sign_statement(&keypair(9), foreign.clone(), statement(9, 1, 1));
     assert_eq!(refusal(&mut network, self_made), Some(RecordError::Grant(GrantError::Foreign)));
-    let elsewhere = Statement { overlay: OverlayId::of_root(&stranger.id()), ..statement(9, 1, 1) };
+    let elsewhere = Statement { overlay: OverlayId::of_root(&outsider.id()), ..statement(9, 1, 1) };
     let elsewhere = Record::sign_statement(&keypair(9), foreign, elsewhere);
     assert_eq!(refusal(&mut network, elsewhere), Some(RecordError::Foreign));
 
-    let farewell = Statement { state: AnnouncedState::Stopped, ..statement(2, 1, 9) };
-    let retired = Record::sign_statement(&keypair(0), grant(2), farewell);
+    let shutdown = Statement { state: AnnouncedState::Stopped, ..statement(2, 1, 9) };
+    let retired = Record::sign_statement(&keypair(0), grant(2), shutdown);
     assert_eq!(refusal(&mut network, retired), Some(RecordError::Forged));
     assert_eq!(network.state(1, 2), Some(State::Alive));
     assert!(network.is_complete());
-    assert_eq!(refusal(&mut network, record(9, 1, 1)), None, "what is right is believed");
+    assert_eq!(refusal(&mut network, record(9, 1, 1)), None, "a valid record is accepted");
 }
 
 #[test]
 fn incarnations_rise_by_bounded_steps() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     assert_eq!(refusal(&mut network, record(2, 1, 1 << 20)), Some(RecordError::Jump));
     assert_eq!(refusal(&mut network, record(9, 1, u64::MAX)), Some(RecordError::Jump));
     // An accusation of an incarnation that never existed doesn't raise the accused's incarnation.
@@ -75,17 +75,17 @@ fn incarnations_rise_by_bounded_steps() {
         by: network.id(0),
         phi_tenths: 80,
     };
-    network.tell(1, 0, Update::Claim(claim));
+    network.inject(1, 0, Update::Claim(claim));
     assert!(network.belief(1, 1).unwrap().incarnation.get() < 100);
 }
 
 #[test]
 fn an_old_record_does_not_revive_a_member() {
-    let mut network = Network::grown(Profile::Lan, 1, 4, s(5));
+    let mut network = Network::converged(Profile::Lan, 1, 4, s(5));
     let old = network.membership(3).record().clone();
     network.kill(3);
     network.run(s(5));
-    network.tell(1, 0, Update::Record(old));
+    network.inject(1, 0, Update::Record(old));
     assert_eq!(network.state(1, 3), Some(State::Down));
     network.restart(3, 3);
     network.run(s(5));
@@ -94,37 +94,37 @@ fn an_old_record_does_not_revive_a_member() {
 
 #[test]
 fn a_peer_cannot_make_a_live_member_offline_with_its_record() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
-    network.tell(1, 0, Update::Offline(network.record(2)));
-    network.tell(1, 0, Update::Offline(record(2, 1, 9)));
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
+    network.inject(1, 0, Update::Offline(network.record(2)));
+    network.inject(1, 0, Update::Offline(record(2, 1, 9)));
     assert_eq!(network.state(1, 2), Some(State::Alive));
     let forged = Record::sign_statement(&keypair(0), grant(9), statement(9, 1, 1));
-    network.tell(1, 0, Update::Offline(Arc::new(forged)));
+    network.inject(1, 0, Update::Offline(Arc::new(forged)));
     assert_eq!(network.membership(1).records().count(), 3);
 }
 
 #[test]
 fn a_duplicate_name_is_reported_and_both_members_stay() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     let twin = Statement { name: "node-2".parse().unwrap(), ..statement(9, 1, 1) };
-    network.tell(1, 0, Update::Record(Arc::new(Record::sign_statement(&keypair(9), grant(9), twin))));
+    network.inject(1, 0, Update::Record(Arc::new(Record::sign_statement(&keypair(9), grant(9), twin))));
     assert!(network.events.iter().any(|(_, n, e)| *n == 1 && matches!(e, Event::NameConflict { .. })));
     assert!(network.belief(1, 2).unwrap().name_conflict);
     assert!(!network.belief(1, 0).unwrap().name_conflict);
 }
 
 #[test]
-fn a_second_life_under_our_key_is_an_error() {
-    let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
-    network.tell(1, 0, Update::Record(record(1, 7, 1)));
+fn a_second_process_with_our_key_is_reported_as_a_conflict() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
+    network.inject(1, 0, Update::Record(record(1, 7, 1)));
     let generation = Generation::new(7);
     assert!(network.events.iter().any(|(_, n, e)| *n == 1 && *e == Event::Conflict { generation }));
 }
 
 #[test]
-fn a_restored_home_below_the_remembered_generation_is_outdated_and_no_twin() {
+fn a_restored_node_with_an_old_generation_is_outdated_not_a_conflict() {
     for pause in [s(0), s(60)] {
-        let mut network = Network::grown(Profile::Lan, 1, 3, s(5));
+        let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
         network.kill(1);
         network.restart_at(1, 1, 1_000);
         network.run(s(5));
@@ -142,7 +142,7 @@ fn a_restored_home_below_the_remembered_generation_is_outdated_and_no_twin() {
 }
 
 #[test]
-fn estimated_weights_bound_what_is_encoded() {
+fn message_weight_bounds_the_encoded_size() {
     let root = root();
     let admin = keypair(1);
     let own = Grant::by_root(&root, admin.id(), Role::Admin);
@@ -223,7 +223,7 @@ fn a_record_with_an_invalid_tag_is_refused() {
 }
 
 #[test]
-fn a_record_of_a_common_member_fits_a_probe_frame_twice() {
+fn two_typical_records_fit_into_a_probe_frame() {
     assert!(2 * record(1, 1 << 60, 5).weight() < 1_000, "{}", record(1, 1 << 60, 5).weight());
 }
 
@@ -332,7 +332,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_frame_makes_a_membership_panic_or_lose_itself(
+    fn random_frames_cause_no_panic_and_leave_this_node_alive(
         frames in prop::collection::vec((any_id(), any_message(), 0u64..3_000), 1..40)
     ) {
         let me = identity(0, 2);

@@ -1,4 +1,4 @@
-//! A machine that is cut off says so, and a machine whose peers are gone does not.
+//! A machine that is cut off reports isolation, and a machine whose peers have crashed does not.
 
 use crate::tests::network::{Network, World, ms, s};
 use crate::{Input, Isolation, Profile};
@@ -10,23 +10,23 @@ impl Network {
     }
 }
 
-fn grown(count: usize) -> Network {
-    Network::grown(Profile::Lan, 1, count, s(10))
+fn converged(count: usize) -> Network {
+    Network::converged(Profile::Lan, 1, count, s(10))
 }
 
 #[test]
 fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
     for count in [3, 4, 8] {
-        let mut network = grown(count);
+        let mut network = converged(count);
         assert!((0..count).all(|n| network.isolation(n).is_none()));
         let others: Vec<usize> = (1..count).collect();
-        network.part(&[0], &others);
+        network.partition(&[0], &others);
         let took = network.wait_for(s(10), |n| n.isolation(0).is_some());
         assert!(
             took > s(6),
-            "{count} nodes: it was said before a death could have been detected, after {took:?}"
+            "{count} nodes: isolation was reported before a death could have been detected, after {took:?}"
         );
-        // Long after all of them have been given up, it is still this machine.
+        // Long after all of them are down by silence, this machine is still the cause.
         for _ in 0..60 {
             let result = network.isolation(0).unwrap();
             assert!(result.is_offline && result.missed == count - 1, "{result:?}");
@@ -39,13 +39,13 @@ fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
 }
 
 #[test]
-fn of_two_members_neither_can_tell_which_is_gone() {
-    let mut network = grown(2);
-    network.vanish(1);
+fn with_one_silent_peer_only_a_missing_address_proves_isolation() {
+    let mut network = converged(2);
+    network.unplug(1);
     network.run(s(12));
     let result = network.isolation(0).unwrap();
     assert!(!result.is_offline && result.first == network.id(1) && result.silent > s(8), "{result:?}");
-    // Without an address but loopback it is this machine.
+    // Without an address but loopback this machine is the cause.
     let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
     network.handle(0, Input::Addresses(loopback));
     assert!(network.isolation(0).unwrap().is_offline);
@@ -55,9 +55,9 @@ fn of_two_members_neither_can_tell_which_is_gone() {
 
 #[test]
 fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
-    let mut killed = grown(4);
+    let mut killed = converged(4);
     (1..4).for_each(|n| killed.kill(n));
-    let mut left = grown(4);
+    let mut left = converged(4);
     (1..4).for_each(|n| left.handle(n, Input::Stop));
     for network in [&mut killed, &mut left] {
         for _ in 0..100 {
@@ -69,13 +69,13 @@ fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
 
 #[test]
 fn a_machine_that_slept_is_not_offline_when_it_wakes() {
-    let mut network = grown(4);
+    let mut network = converged(4);
     network.pause(0);
     network.run(s(3_600));
     network.resume(0);
     assert_eq!(network.isolation(0), None);
     for _ in 0..50 {
         network.run(ms(200));
-        assert_eq!(network.isolation(0), None, "it finds back at once");
+        assert_eq!(network.isolation(0), None, "it reconnects at once");
     }
 }

@@ -1,4 +1,4 @@
-//! Members that leave for good.
+//! Members that leave permanently.
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
@@ -18,8 +18,8 @@ fn has_left(network: &Network, n: usize) -> bool {
 }
 
 #[test]
-fn a_leave_removes_the_member_everywhere_also_on_one_that_was_off() {
-    let mut network = Network::grown(Profile::Lan, 1, 4, s(5));
+fn a_leave_also_reaches_a_member_that_was_offline() {
+    let mut network = Network::converged(Profile::Lan, 1, 4, s(5));
     network.kill(3);
     leave(&mut network, 2);
     network.wait_for(s(1), |network| has_left(network, 2));
@@ -37,7 +37,7 @@ fn a_leave_removes_the_member_everywhere_also_on_one_that_was_off() {
 
 #[test]
 fn a_leave_is_not_confirmed_until_a_peer_has_stored_it() {
-    let mut network = Network::grown(Profile::Lan, 2, 2, s(5));
+    let mut network = Network::converged(Profile::Lan, 2, 2, s(5));
     network.nodes[0].is_disk_full = true;
     leave(&mut network, 1);
     network.run(s(30));
@@ -45,9 +45,9 @@ fn a_leave_is_not_confirmed_until_a_peer_has_stored_it() {
 }
 
 #[test]
-fn two_members_that_leave_together_do_not_both_count_on_the_other() {
+fn the_later_of_two_leaving_members_learns_that_the_other_leaves() {
     for delay in [0, 10, 40, 200] {
-        let mut network = Network::grown(Profile::Lan, delay, 3, s(5));
+        let mut network = Network::converged(Profile::Lan, delay, 3, s(5));
         network.handle(0, Input::Leaving(true));
         network.run(ms(delay));
         network.handle(1, Input::Leaving(true));
@@ -78,7 +78,7 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
 
 #[test]
 fn a_member_cannot_sign_the_leave_of_another() {
-    let mut network = Network::grown(Profile::Lan, 4, 3, s(5));
+    let mut network = Network::converged(Profile::Lan, 4, 3, s(5));
     let victim = identity(2, 1);
     let forged = Eviction::leave(&keypair(1), victim.grant, victim.name, NOW);
     let message = Message::Notices(vec![Arc::new(Notice::Eviction(forged))]);

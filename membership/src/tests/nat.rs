@@ -1,4 +1,4 @@
-//! Members behind NATs: knocks, relays, and what the failure detector makes of them.
+//! Members behind NATs: hole punching, relays, and failure detection through relays.
 
 use crate::tests::network::{Nat, Network, World, identity, ms, s};
 use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, Route, State};
@@ -16,12 +16,12 @@ fn route(network: &Network, n: usize, to: usize) -> Option<Route> {
     network.membership(n).route(&network.id(to))
 }
 
-fn knocks(network: &Network) -> usize {
+fn hole_punches(network: &Network) -> usize {
     network.events.iter().filter(|(.., event)| matches!(event, Event::HolePunchRequested { .. })).count()
 }
 
-/// The outputs of node `n` for one knock.
-fn knock(network: &mut Network, n: usize, sender: usize, from: usize, to: usize) -> Vec<Output> {
+/// The outputs of node `n` for one hole-punch request.
+fn request_hole_punch(network: &mut Network, n: usize, sender: usize, from: usize, to: usize) -> Vec<Output> {
     let message = Message::HolePunch(HolePunch { from: network.id(from), to: network.id(to) });
     let (now, from) = (network.now(), network.id(sender));
     let membership = network.membership_mut(n);
@@ -40,28 +40,28 @@ fn easy_nats_connect_directly_and_hard_ones_through_a_relay_within_two_seconds()
 }
 
 #[test]
-fn a_knock_makes_a_relayed_connection_direct_within_a_second() {
+fn hole_punching_makes_a_relayed_connection_direct_within_a_second() {
     let mut network = internet(1, 1, 2, Nat::Hard).grow(3, s(300));
-    assert_eq!(knocks(&network), 2 * 4, "after 0, 5, 35 and 155 seconds");
+    assert_eq!(hole_punches(&network), 2 * 4, "after 0, 5, 35 and 155 seconds");
     network.nats = [(1, Nat::Easy), (2, Nat::Easy)].into();
-    // Only one of them knocks now.
+    // Only one of them punches now.
     network.handle(1, Input::NetworkChanged);
     network.wait_for(s(1), |network| route(network, 1, 2) == Some(Route::Internet));
 }
 
 #[test]
-fn the_end_of_a_relay_accuses_no_member_behind_it() {
+fn a_relay_failure_causes_no_accusation_of_the_members_behind_it() {
     for seed in 0..40 {
         let mut network = internet(seed, 2, 5, Nat::Hard).grow(7, s(20) + ms(seed * 97));
-        let gone = usize::from(route(&network, 2, 3) == Some(Route::Relay(network.id(1))));
-        network.vanish(gone);
-        let other = Some(Route::Relay(network.id(1 - gone)));
+        let failed = usize::from(route(&network, 2, 3) == Some(Route::Relay(network.id(1))));
+        network.unplug(failed);
+        let other = Some(Route::Relay(network.id(1 - failed)));
         network.wait_for(s(5), |network| (2..7).all(|a| (2..a).all(|b| route(network, a, b) == other)));
         network.wait_for(s(10), Network::is_complete);
         network.run(s(40));
         for n in network.running() {
             assert_eq!(network.accusations(n), [], "seed {seed}");
-            assert_eq!(network.state(n, gone), Some(State::Down));
+            assert_eq!(network.state(n, failed), Some(State::Down));
         }
     }
 }
@@ -69,9 +69,9 @@ fn the_end_of_a_relay_accuses_no_member_behind_it() {
 #[test]
 fn a_member_behind_a_relay_is_declared_down_also_if_the_relay_fails_with_it() {
     for seed in 0..10 {
-        for (gone, within) in [(&[6][..], s(10)), (&[6, 0], s(20))] {
+        for (failed, within) in [(&[6][..], s(10)), (&[6, 0], s(20))] {
             let mut network = internet(seed, 2, 5, Nat::Hard).grow(7, s(20));
-            gone.iter().for_each(|n| network.vanish(*n));
+            failed.iter().for_each(|n| network.unplug(*n));
             network.wait_for(within, |network| (1..6).all(|n| network.state(n, 6) == Some(State::Down)));
         }
     }
@@ -89,27 +89,27 @@ fn members_of_a_partial_mesh_find_a_common_relay() {
 }
 
 #[test]
-fn knocks_travel_one_hop_and_cause_few_dials() {
+fn hole_punch_requests_are_forwarded_once_and_rate_limited() {
     let mut network = internet(1, 1, 12, Nat::Hard).grow(13, s(100));
-    assert!(matches!(knock(&mut network, 0, 1, 1, 2)[..], [Output::Send { .. }]));
-    assert_eq!(knock(&mut network, 0, 3, 1, 2), []);
-    let mut dials = |from| knock(&mut network, 1, 0, from, 1).len();
+    assert!(matches!(request_hole_punch(&mut network, 0, 1, 1, 2)[..], [Output::Send { .. }]));
+    assert_eq!(request_hole_punch(&mut network, 0, 3, 1, 2), []);
+    let mut dials = |from| request_hole_punch(&mut network, 1, 0, from, 1).len();
     assert_eq!([dials(2), dials(2), dials(0)], [1, 0, 0], "once for a peer, and not for a direct one");
     assert_eq!((3..13).map(dials).sum::<usize>(), 7);
 }
 
 #[test]
-fn on_a_lan_no_member_knocks_or_relays() {
-    let mut network = Network::grown(Profile::Lan, 1, 5, s(10));
-    network.part(&[1], &[2]);
+fn on_a_lan_no_member_punches_holes_or_relays() {
+    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
+    network.partition(&[1], &[2]);
     network.kill(2);
     network.restart(2, 2);
     network.run(s(60));
-    assert_eq!((knocks(&network), route(&network, 2, 1)), (0, None));
+    assert_eq!((hole_punches(&network), route(&network, 2, 1)), (0, None));
 }
 
 #[test]
-fn members_behind_nats_dont_stand_in_for_the_only_relay() {
+fn members_behind_nats_do_not_replace_the_only_relay() {
     for seed in 0..10 {
         let mut network = internet(seed, 1, 3, Nat::Easy);
         network.nats.insert(3, Nat::Hard);
@@ -117,7 +117,7 @@ fn members_behind_nats_dont_stand_in_for_the_only_relay() {
         network.pause(0);
         network.run(s(4));
         assert_eq!(route(&network, 1, 3), Some(Route::Relay(network.id(0))), "the relay may only be stalled");
-        network.vanish(0);
+        network.unplug(0);
         for n in [1, 2] {
             network.perform(n, Output::Close { peer: network.id(3) });
         }
@@ -128,8 +128,8 @@ fn members_behind_nats_dont_stand_in_for_the_only_relay() {
 }
 
 #[test]
-fn a_neighbour_is_not_dialled_at_the_common_router() {
-    let mut network = Network::grown(Profile::Lan, 1, 2, s(5));
+fn a_peer_behind_the_same_nat_is_not_dialled_at_its_public_address() {
+    let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
     for n in [0, 1] {
         let seen = format!("/ip4/203.0.113.21/udp/{}/quic-v1", 7171 + n).parse().unwrap();
         network.handle(n, Input::Addresses([vec![seen], identity(n, 1).addresses].concat()));

@@ -68,22 +68,22 @@ pub(crate) fn context_and_view(count: usize) -> (Context, View) {
     (cx, view)
 }
 
-/// The same identity with an admin's grant.
+/// This identity with an admin's grant.
 pub(crate) fn as_admin(me: Identity) -> Identity {
     let grant = Grant::by_root(&root(), me.keypair.id(), Role::Admin);
     Identity { grant, ..me }
 }
 
-/// What outlives a node's process.
+/// The state of a host that outlives its process.
 #[derive(Default)]
 pub(crate) struct Node {
     pub(crate) stored: Arc<StoredMembers>,
     /// Whether its disk refuses snapshots.
     pub(crate) is_disk_full: bool,
-    pub(crate) departed: Option<Moment>,
+    pub(crate) shutdown_at: Option<Moment>,
     /// Its host is gone: nothing answers. The kernel of a running host resets connections and refuses dials.
-    has_vanished: bool,
-    /// When its process was suspended.
+    is_unplugged: bool,
+    /// Time at which its process was suspended.
     paused_at: Moment,
 }
 
@@ -110,8 +110,8 @@ pub(crate) struct Network {
     pub(crate) hosts: Hosts<Membership, Arrival>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) events: Vec<(Moment, usize, Event)>,
-    /// Results of reach calls: node, request, result.
-    pub(crate) reached: Vec<(usize, chinwag_base::RequestId, Option<ReachResult>)>,
+    /// Results of reach queries: node, request, result.
+    pub(crate) reach_results: Vec<(usize, chinwag_base::RequestId, Option<ReachResult>)>,
     /// Nodes with an admin's grant.
     pub(crate) admins: BTreeSet<usize>,
     /// Fraction of frames lost on the probe and gossip lanes.
@@ -142,7 +142,7 @@ impl Network {
             hosts: Hosts::new(seed, 50..1_000),
             nodes: Vec::new(),
             events: Vec::new(),
-            reached: Vec::new(),
+            reach_results: Vec::new(),
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
@@ -160,11 +160,11 @@ impl Network {
     }
 
     /// `count` nodes that joined through the first one, then ran for `settle`.
-    pub(crate) fn grown(profile: Profile, seed: u64, count: usize, settle: Duration) -> Self {
+    pub(crate) fn converged(profile: Profile, seed: u64, count: usize, settle: Duration) -> Self {
         Self::new(profile, seed).grow(count, settle)
     }
 
-    /// The same on one machine: round trips far below the shortest time-out.
+    /// As [`Network::converged`], on one machine: round trips far below the shortest timeout.
     pub(crate) fn on_loopback(seed: u64, count: usize, settle: Duration) -> Self {
         let mut network = Self::new(Profile::Lan, seed);
         network.latency_us = 30..500;
@@ -309,9 +309,9 @@ impl Network {
     }
 
     /// Unplugs `n`: its peers receive no reset.
-    pub(crate) fn vanish(&mut self, n: usize) {
+    pub(crate) fn unplug(&mut self, n: usize) {
         self.hosts.stop(n);
-        self.nodes[n].has_vanished = true;
+        self.nodes[n].is_unplugged = true;
     }
 
     /// Restarts `n` from its disk.
@@ -319,9 +319,9 @@ impl Network {
         self.restart_at(n, number, self.serial + 2);
     }
 
-    /// The same, in a given generation.
+    /// Restarts `n` from its disk, in a given generation.
     pub(crate) fn restart_at(&mut self, n: usize, number: usize, generation: u64) {
-        self.nodes[n].has_vanished = false;
+        self.nodes[n].is_unplugged = false;
         for peer in 0..self.nodes.len() {
             self.ends.remove(&(n, peer));
             self.dials.remove(&(n, peer));
@@ -346,14 +346,14 @@ impl Network {
     }
 
     /// Cuts all links between two groups in both directions.
-    pub(crate) fn part(&mut self, left: &[usize], right: &[usize]) {
+    pub(crate) fn partition(&mut self, left: &[usize], right: &[usize]) {
         for &a in left {
             self.cut.extend(right.iter().flat_map(|&b| [(a, b), (b, a)]));
         }
     }
 
-    /// Sends `to` an update, as news from `from`.
-    pub(crate) fn tell(&mut self, to: usize, from: usize, update: Update) {
+    /// Sends `to` an update, in a frame from `from`.
+    pub(crate) fn inject(&mut self, to: usize, from: usize, update: Update) {
         let from = self.id(from);
         self.handle(to, Input::Message { from, message: Message::Updates(vec![update]) });
     }
@@ -365,7 +365,7 @@ impl Network {
         self.serial += 1;
         self.dials.insert((n, peer), self.serial);
         let reachable = !self.cut.contains(&(n, peer)) && !self.cut.contains(&(peer, n));
-        if self.nodes[peer].has_vanished || !reachable || !self.passes_nat(n, peer) {
+        if self.nodes[peer].is_unplugged || !reachable || !self.passes_nat(n, peer) {
             return self.post_failure(n, peer, s(5), DialFailure::TimedOut);
         }
         if self.hosts.core(peer).is_none() {
@@ -413,7 +413,7 @@ impl Network {
 
     /// Schedules an arrival; streams keep their order.
     fn post(&mut self, from: usize, to: usize, lane: Lane, arrival: Arrival) {
-        if self.cut.contains(&(from, to)) || self.nodes[to].has_vanished {
+        if self.cut.contains(&(from, to)) || self.nodes[to].is_unplugged {
             return;
         }
         let at = self.now() + self.latency();
@@ -429,10 +429,10 @@ impl Network {
         }
         let grant_of = |n| self.membership(n).record().grant().clone();
         let (shown, answered) = (grant_of(dialler), grant_of(listener));
-        let door = self.membership(listener);
-        if door.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
+        let acceptor = self.membership(listener);
+        if acceptor.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
             // Admission refuses the node, and shows an evicted one why.
-            let eviction = door.roll().grant(&shown).err().cloned();
+            let eviction = acceptor.roll().grant(&shown).err().cloned();
             let notices = eviction.map(|eviction| Arc::new(Notice::Eviction(eviction)));
             self.handle(dialler, Input::Notices(notices.into_iter().collect()));
             let (peer, why) = (self.id(listener), DialFailure::Denied("evicted".into()));
@@ -500,10 +500,10 @@ impl World for Network {
             }
             Output::AccessChanged(_) => {}
             Output::Event(event) => self.events.push((self.now(), n, event)),
-            Output::Reply { request, reply: crate::Reply::Reach(reached) } => {
-                self.reached.push((n, request, reached))
+            Output::Reply { request, reply: crate::Reply::Reach(result) } => {
+                self.reach_results.push((n, request, result))
             }
-            Output::ShutdownReady => self.nodes[n].departed = Some(self.now()),
+            Output::ShutdownReady => self.nodes[n].shutdown_at = Some(self.now()),
         }
     }
 

@@ -21,14 +21,14 @@ fn detect(network: &mut Network, dead: usize) -> (std::time::Duration, std::time
 fn a_crash_is_detected_everywhere() {
     for (count, seeds) in [(16, 10), (64, 3)] {
         for seed in 0..seeds {
-            let mut network = Network::grown(Profile::Lan, seed, count, s(20) + ms(seed * 137));
-            network.vanish(5);
+            let mut network = Network::converged(Profile::Lan, seed, count, s(20) + ms(seed * 137));
+            network.unplug(5);
             let (suspected, down) = detect(&mut network, 5);
             assert!(suspected <= ms(2_000), "{count}, seed {seed}: suspected after {suspected:?}");
             assert!(down <= ms(7_600), "{count}, seed {seed}: down after {down:?}");
             assert!(no_other_down(&network, 5));
 
-            let mut network = Network::grown(Profile::Lan, seed, count, s(20) + ms(seed * 137));
+            let mut network = Network::converged(Profile::Lan, seed, count, s(20) + ms(seed * 137));
             network.kill(5);
             let (_, down) = detect(&mut network, 5);
             assert!(down <= ms(1_500), "{count}, seed {seed}: killed, down after {down:?}");
@@ -41,7 +41,7 @@ fn a_crash_is_detected_everywhere() {
 fn a_killed_process_is_down_at_once_in_every_profile() {
     for profile in [Profile::Fast, Profile::Lan, Profile::Wan] {
         for count in [3, 12] {
-            let mut network = Network::grown(profile, 3, count, s(30));
+            let mut network = Network::converged(profile, 3, count, s(30));
             network.kill(2);
             let (_, down) = detect(&mut network, 2);
             assert!(down <= ms(1_500), "{profile:?}, {count} nodes: {down:?}");
@@ -51,9 +51,9 @@ fn a_killed_process_is_down_at_once_in_every_profile() {
 }
 
 #[test]
-fn the_fast_profile_is_fast() {
-    let mut network = Network::grown(Profile::Fast, 3, 16, s(20));
-    network.vanish(2);
+fn the_fast_profile_detects_a_crash_in_about_three_seconds() {
+    let mut network = Network::converged(Profile::Fast, 3, 16, s(20));
+    network.unplug(2);
     let (suspected, down) = detect(&mut network, 2);
     assert!(suspected <= ms(750) && down <= ms(3_300), "{suspected:?}, {down:?}");
 }
@@ -63,8 +63,8 @@ fn the_fast_profile_is_fast() {
 fn a_verdict_is_accepted_without_delay() {
     for profile in [Profile::Fast, Profile::Lan, Profile::Wan] {
         let mut delays = std::array::from_fn::<_, 21, _>(|seed| {
-            let mut network = Network::grown(profile, seed as u64, 16, s(20));
-            network.vanish(2);
+            let mut network = Network::converged(profile, seed as u64, 16, s(20));
+            network.unplug(2);
             let known = |n: &Network, a: usize| n.state(a, 2) == Some(State::Down);
             network.wait_for(s(15), |n| n.running().iter().any(|&a| known(n, a)));
             network.wait_for(ms(300), |n| n.running().iter().all(|&a| known(n, a)))
@@ -85,7 +85,7 @@ fn after_a_large_join_every_member_is_observed() {
     (1..160).for_each(|n| network.seed(n, 0));
     network.wait_for(s(10), Network::is_complete);
     network.run(s(5));
-    network.vanish(7);
+    network.unplug(7);
     let (suspected, down) = detect(&mut network, 7);
     assert!(suspected <= s(2) && down <= ms(7_600), "{suspected:?}, {down:?}");
     assert!(!network.events.iter().any(|(_, _, e)| matches!(e, Event::SelfStalled { .. })));
@@ -100,13 +100,13 @@ fn a_crash_is_detected_without_a_full_mesh() {
         let connections: Vec<_> =
             network.running().iter().map(|n| network.membership(*n).connected().count()).collect();
         assert!(connections.iter().any(|count| *count < 23), "{connections:?}");
-        // Verifiers without a connection dial, and find that the subject is alive.
+        // Indirect probers without a connection dial, and find that the subject is alive.
         network.cut.insert((1, 2));
         network.run(s(60));
         assert!((0..24).all(|n| network.accusations(n).is_empty()));
         network.cut.clear();
         network.run(s(5));
-        network.vanish(7);
+        network.unplug(7);
         let (_, down) = detect(&mut network, 7);
         assert!(down <= s(8), "{down:?}");
         network.kill(9);
@@ -119,7 +119,7 @@ fn a_crash_is_detected_without_a_full_mesh() {
 
 /// Each member is connected to its subjects, observers and neighbours, and to others only while a protocol needs them.
 #[test]
-fn in_a_large_overlay_connections_are_few() {
+fn a_partial_mesh_bounds_the_connections_per_member() {
     let mut network = Network::new(Profile::Lan, 4);
     network.config.mesh_max = 32;
     let mut network = network.grow(80, s(30));
@@ -129,20 +129,20 @@ fn in_a_large_overlay_connections_are_few() {
     for _ in 0..4 {
         let few = connections(&network);
         assert!(few.iter().all(|count| (12..=40).contains(count)), "{few:?}");
-        // Verifiers connect too, temporarily.
+        // Indirect probers connect too, temporarily.
         assert!(few.iter().sum::<usize>() <= 80 * 26, "2K + 8 on the average: {few:?}");
         network.run(s(30));
     }
 
-    let stranger = (1..80).find(|n| !network.membership(0).is_connected(&network.id(*n))).unwrap();
-    let peer = network.id(stranger);
-    let meets = |n: &Network| n.membership(0).is_connected(&peer);
+    let outsider = (1..80).find(|n| !network.membership(0).is_connected(&network.id(*n))).unwrap();
+    let peer = network.id(outsider);
+    let is_connected = |n: &Network| n.membership(0).is_connected(&peer);
     network.handle(0, Input::ConnectionNeeded { peer });
-    assert!(network.wait_for(s(2), meets) < s(1));
+    assert!(network.wait_for(s(2), is_connected) < s(1));
     network.run(s(50));
-    assert!(meets(&network), "it was wanted a minute ago at most");
+    assert!(is_connected(&network), "it was wanted a minute ago at most");
     network.run(s(30));
-    assert!(!meets(&network));
+    assert!(!is_connected(&network));
     assert!(
         (0..80).all(|n| network.accusations(n).is_empty()),
         "a connection closed on purpose causes no accusation"
@@ -151,7 +151,7 @@ fn in_a_large_overlay_connections_are_few() {
 
 /// The overlay shrinks until a full mesh is possible again.
 #[test]
-fn a_mesh_is_full_again_when_few_are_left() {
+fn a_shrinking_overlay_returns_to_a_full_mesh() {
     let mut network = Network::new(Profile::Lan, 5);
     network.config.mesh_max = 16;
     let mut network = network.grow(24, s(30));
@@ -162,7 +162,7 @@ fn a_mesh_is_full_again_when_few_are_left() {
 }
 
 #[test]
-fn a_quiet_overlay_is_quiet() {
+fn an_idle_member_sends_one_ping_and_one_ack_a_second() {
     let mut network = Network::on_loopback(1, 3, s(30));
     let (frames, events) = (network.frames, network.events.len());
     network.run(s(60));
@@ -172,7 +172,7 @@ fn a_quiet_overlay_is_quiet() {
 }
 
 #[test]
-fn many_join_through_one_seed() {
+fn a_join_of_128_members_through_one_seed_completes_in_seconds() {
     let mut network = Network::new(Profile::Lan, 1);
     (0..128).for_each(|n| {
         network.add(n);
@@ -191,7 +191,7 @@ fn many_join_through_one_seed() {
 
 /// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost with both of its paths.
 #[test]
-fn unused_connections_stay_open_during_a_reach_call() {
+fn unused_connections_stay_open_during_a_reach_query() {
     let mut network = Network::new(Profile::Lan, 4);
     network.config.mesh_max = 5;
     let mut network = network.grow(32, s(30));

@@ -11,7 +11,7 @@ pub struct Liveness {
     pub id: NodeId,
     /// Its state.
     pub state: State,
-    /// Whether it is only known from an earlier process life. It is down then, until it is heard.
+    /// Whether it is only known from an earlier run of this node. It is down then, until it is heard.
     pub remembered: bool,
     /// As [`Member::phi`].
     pub phi: f64,
@@ -36,7 +36,7 @@ pub struct Member {
     pub state: State,
     /// Down by silence alone, or not heard since our start. This belief is not gossiped.
     pub unverified: bool,
-    /// For how long it has been stopped or down, by this node's monotonic clock and summed over this node's restarts; `None` if it
+    /// Time for which it has been stopped or down, by this node's monotonic clock and summed over this node's restarts; `None` if it
     /// is online.
     pub offline_for: Option<Duration>,
     /// Its generation.
@@ -45,7 +45,7 @@ pub struct Member {
     pub incarnation: Incarnation,
     /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that others observe.
     pub phi: f64,
-    /// Silent for longer than a verdict takes, but too few verifiers exist to reach one.
+    /// Silent for longer than a verdict takes, but too few indirect probers exist to reach one.
     pub overdue: bool,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,
@@ -53,7 +53,7 @@ pub struct Member {
     pub heard: Option<Duration>,
     /// Its listen addresses.
     pub addresses: Vec<Address>,
-    /// Time-out of a ping to it.
+    /// Timeout of a ping to it.
     pub rto: Duration,
     /// Its tags.
     pub tags: Tags,

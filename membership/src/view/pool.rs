@@ -38,7 +38,7 @@ impl RecordPool {
         known: Option<&Grant>,
     ) -> Result<Arc<Record>, RecordError> {
         let Some(pool) = &self.0 else {
-            record.verify_knowing(overlay, known)?;
+            record.verify_with_known_grant(overlay, known)?;
             return Ok(record);
         };
         // The pool is consistent at every moment, so a poisoned lock is harmless.
@@ -50,7 +50,7 @@ impl RecordPool {
         {
             return Ok(equal.clone());
         }
-        record.verify_knowing(overlay, known)?;
+        record.verify_with_known_grant(overlay, known)?;
         pool.insert(key, record.clone());
         Ok(record)
     }
@@ -88,7 +88,7 @@ mod tests {
     use chinwag_base::{Incarnation, OverlayId};
 
     #[test]
-    fn equal_records_become_one() {
+    fn equal_records_share_one_allocation() {
         let pool = RecordPool::shared();
         let first = pool.verify(record(1, 1, 1), overlay(), None).unwrap();
         let second = pool.clone().verify(record(1, 1, 1), overlay(), None).unwrap();

@@ -21,7 +21,7 @@ pub const INCARNATION_MAX: u64 = 1 << 48;
 /// The state that a member can announce for itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AnnouncedState {
-    /// Present.
+    /// Running.
     Alive,
     /// Shutting down: its silence is no failure.
     Stopped,
@@ -38,7 +38,7 @@ pub struct Statement {
     pub generation: Generation,
     /// Version number of this statement; rises with every change and every refutation.
     pub incarnation: Incarnation,
-    /// Present or shutting down.
+    /// Running or shutting down.
     pub state: AnnouncedState,
     /// Display name.
     pub name: Name,
@@ -95,7 +95,7 @@ pub struct Record {
     grant: Grant,
 }
 
-/// Why a record is refused.
+/// The reason why a record is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// It belongs to another overlay.
@@ -165,11 +165,11 @@ impl Record {
     /// # Errors
     /// The first of [`RecordError`] that holds.
     pub fn verify(&self, overlay: OverlayId) -> Result<(), RecordError> {
-        self.verify_knowing(overlay, None)
+        self.verify_with_known_grant(overlay, None)
     }
 
     /// As [`Record::verify`], but skips the grant check if the grant equals `known`.
-    pub(crate) fn verify_knowing(
+    pub(crate) fn verify_with_known_grant(
         &self,
         overlay: OverlayId,
         known: Option<&Grant>,
@@ -208,7 +208,7 @@ impl Record {
         &self.statement
     }
 
-    /// The grant that the member shows. It may have ended or be void: the roll decides the member's role.
+    /// The grant that the member shows. It may have ended or be void: the access list decides the member's role.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }

@@ -12,70 +12,70 @@ use std::collections::BTreeSet;
 pub(crate) const RINGS: usize = 8;
 
 /// Successors kept per ring: enough that most of them may leave before a full scan is needed.
-const FOLLOWERS_MAX: usize = 16;
+const SUCCESSORS_MAX: usize = 16;
 
 /// The successors of one member on each ring. Storing eight complete rings of a thousand members, to choose eight
 /// subjects, would take more memory than the rest of the view.
 #[derive(Debug)]
 pub(crate) struct Rings {
     me: NodeId,
-    places: [u64; RINGS],
+    positions: [u64; RINGS],
     members: usize,
-    rings: [Followers; RINGS],
+    rings: [Successors; RINGS],
 }
 
 /// The next successors on one ring.
 #[derive(Debug)]
-struct Followers {
+struct Successors {
     /// Distance and id, in ring order: all members up to the last of these.
     next: Vec<(u64, NodeId)>,
     /// Whether the list covers the whole ring.
-    whole: bool,
+    is_complete: bool,
 }
 
-impl Followers {
-    const NONE: Followers = Followers { next: Vec::new(), whole: true };
+impl Successors {
+    const NONE: Successors = Successors { next: Vec::new(), is_complete: true };
 
-    fn insert(&mut self, follower: (u64, NodeId)) {
-        let at = self.next.partition_point(|other| *other < follower);
-        if self.next.get(at) == Some(&follower) || at == self.next.len() && !self.whole {
+    fn insert(&mut self, successor: (u64, NodeId)) {
+        let at = self.next.partition_point(|other| *other < successor);
+        if self.next.get(at) == Some(&successor) || at == self.next.len() && !self.is_complete {
             return;
         }
-        self.next.insert(at, follower);
-        if self.next.len() > FOLLOWERS_MAX {
+        self.next.insert(at, successor);
+        if self.next.len() > SUCCESSORS_MAX {
             self.next.pop();
-            self.whole = false;
+            self.is_complete = false;
         }
     }
 
-    fn remove(&mut self, follower: &(u64, NodeId)) {
-        if let Ok(at) = self.next.binary_search(follower) {
+    fn remove(&mut self, successor: &(u64, NodeId)) {
+        if let Ok(at) = self.next.binary_search(successor) {
             self.next.remove(at);
         }
     }
 }
 
 /// A member's position on each ring.
-fn places(id: &NodeId) -> [u64; RINGS] {
+fn positions(id: &NodeId) -> [u64; RINGS] {
     let mut bytes = [0; 8 * RINGS];
     let mut hasher = blake3::Hasher::new();
     hasher.update(b"chinwag rings 1");
     hasher.update(id.as_bytes());
     hasher.finalize_xof().fill(&mut bytes);
-    let mut places = [0; RINGS];
-    for (place, chunk) in places.iter_mut().zip(bytes.chunks_exact(8)) {
-        *place = chunk.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
+    let mut positions = [0; RINGS];
+    for (position, chunk) in positions.iter_mut().zip(bytes.chunks_exact(8)) {
+        *position = chunk.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
     }
-    places
+    positions
 }
 
 /// The direct predecessor of `subject` on each ring: most of its observers.
 pub(crate) fn predecessors(subject: &NodeId, members: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
-    let own = places(subject);
+    let own = positions(subject);
     let mut nearest = [None; RINGS];
     for id in members.filter(|id| id != subject) {
-        for (ring, place) in places(&id).into_iter().enumerate() {
-            let before = (own[ring].wrapping_sub(place), id);
+        for (ring, position) in positions(&id).into_iter().enumerate() {
+            let before = (own[ring].wrapping_sub(position), id);
             if nearest[ring].is_none_or(|other| before < other) {
                 nearest[ring] = Some(before);
             }
@@ -87,13 +87,13 @@ pub(crate) fn predecessors(subject: &NodeId, members: impl Iterator<Item = NodeI
 impl Rings {
     /// Empty rings, as seen from `me`.
     pub(crate) fn new(me: NodeId) -> Self {
-        Rings { me, places: places(&me), members: 0, rings: [Followers::NONE; RINGS] }
+        Rings { me, positions: positions(&me), members: 0, rings: [Successors::NONE; RINGS] }
     }
 
     /// Adds a member.
     pub(crate) fn insert(&mut self, id: NodeId) {
         self.members += 1;
-        self.follow(id);
+        self.add_successor(id);
     }
 
     /// Removes a member. Returns whether so few successors are left that [`Rings::refill`] must be called.
@@ -103,18 +103,18 @@ impl Rings {
         let distances = self.distances(id);
         for (ring, distance) in self.rings.iter_mut().zip(distances) {
             ring.remove(&(distance, *id));
-            is_short |= !ring.whole && ring.next.len() < RINGS;
+            is_short |= !ring.is_complete && ring.next.len() < RINGS;
         }
         is_short
     }
 
     /// Rebuilds the successor lists from all members.
     pub(crate) fn refill(&mut self, members: impl Iterator<Item = NodeId>) {
-        self.rings = [Followers::NONE; RINGS];
-        members.for_each(|id| self.follow(id));
+        self.rings = [Successors::NONE; RINGS];
+        members.for_each(|id| self.add_successor(id));
     }
 
-    fn follow(&mut self, id: NodeId) {
+    fn add_successor(&mut self, id: NodeId) {
         if id != self.me {
             let distances = self.distances(&id);
             for (ring, distance) in self.rings.iter_mut().zip(distances) {
@@ -125,8 +125,8 @@ impl Rings {
 
     /// The distance from us to a member on each ring, in ring direction.
     fn distances(&self, id: &NodeId) -> [u64; RINGS] {
-        let mut distances = places(id);
-        for (distance, own) in distances.iter_mut().zip(self.places) {
+        let mut distances = positions(id);
+        for (distance, own) in distances.iter_mut().zip(self.positions) {
             *distance = distance.wrapping_sub(own);
         }
         distances
@@ -165,25 +165,25 @@ mod tests {
 
     /// The reference implementation: complete rings.
     #[derive(Default)]
-    struct Whole([BTreeSet<(u64, NodeId)>; RINGS]);
+    struct FullRings([BTreeSet<(u64, NodeId)>; RINGS]);
 
-    impl Whole {
+    impl FullRings {
         fn insert(&mut self, id: NodeId) {
-            for (ring, place) in self.0.iter_mut().zip(places(&id)) {
-                ring.insert((place, id));
+            for (ring, position) in self.0.iter_mut().zip(positions(&id)) {
+                ring.insert((position, id));
             }
         }
 
         fn remove(&mut self, id: &NodeId) {
-            for (ring, place) in self.0.iter_mut().zip(places(id)) {
-                ring.remove(&(place, *id));
+            for (ring, position) in self.0.iter_mut().zip(positions(id)) {
+                ring.remove(&(position, *id));
             }
         }
 
         fn subjects(&self, me: NodeId) -> BTreeSet<NodeId> {
             let mut subjects = BTreeSet::new();
-            for (ring, place) in self.0.iter().zip(places(&me)) {
-                let from = (place, me);
+            for (ring, position) in self.0.iter().zip(positions(&me)) {
+                let from = (position, me);
                 let next = ring
                     .range(from..)
                     .chain(ring.range(..from))
@@ -195,9 +195,9 @@ mod tests {
         }
     }
 
-    fn rings(count: u8) -> (Whole, Vec<NodeId>) {
+    fn rings(count: u8) -> (FullRings, Vec<NodeId>) {
         let ids: Vec<_> = (0..count).map(|n| NodeId::from_bytes([n; 32])).collect();
-        let mut rings = Whole::default();
+        let mut rings = FullRings::default();
         ids.iter().for_each(|id| rings.insert(*id));
         (rings, ids)
     }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn most_observers_come_just_before_their_subject() {
+    fn most_observers_are_ring_predecessors_of_their_subject() {
         let (rings, ids) = rings(200);
         let (mut result, mut all) = (0, 0);
         for subject in &ids {
@@ -225,8 +225,9 @@ mod tests {
     #[test]
     fn in_a_large_overlay_each_member_has_about_k_observers() {
         let (mut rings, ids) = rings(200);
-        let observers =
-            |rings: &Whole, subject| ids.iter().filter(|id| rings.subjects(**id).contains(&subject)).count();
+        let observers = |rings: &FullRings, subject| {
+            ids.iter().filter(|id| rings.subjects(**id).contains(&subject)).count()
+        };
         for id in &ids {
             assert_eq!(rings.subjects(*id).len(), RINGS);
             assert!((4..=16).contains(&observers(&rings, *id)));
@@ -238,28 +239,28 @@ mod tests {
 
     /// Members join and leave; at first mostly joins, then mostly leaves.
     #[test]
-    fn the_followers_are_those_of_the_whole_rings() {
+    fn successor_lists_give_the_same_subjects_as_full_rings() {
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let me = NodeId::from_bytes([77; 32]);
-        let (mut whole, mut rings, mut here) = (Whole::default(), Rings::new(me), BTreeSet::new());
+        let (mut whole, mut rings, mut members) = (FullRings::default(), Rings::new(me), BTreeSet::new());
         let mut refills = 0;
-        for turn in 0..6_000 {
+        for step in 0..6_000 {
             let mut bytes = [0; 32];
             bytes[0] = rng.random_range(0..200);
-            let id = if turn == 40 { me } else { NodeId::from_bytes(bytes) };
-            let comes = rng.random_bool(if turn / 500 % 2 == 0 { 0.7 } else { 0.3 });
-            if comes && here.insert(id) {
+            let id = if step == 40 { me } else { NodeId::from_bytes(bytes) };
+            let joins = rng.random_bool(if step / 500 % 2 == 0 { 0.7 } else { 0.3 });
+            if joins && members.insert(id) {
                 whole.insert(id);
                 rings.insert(id);
-            } else if !comes && here.remove(&id) {
+            } else if !joins && members.remove(&id) {
                 whole.remove(&id);
                 if rings.remove(&id) {
-                    rings.refill(here.iter().copied());
+                    rings.refill(members.iter().copied());
                     refills += 1;
                 }
             }
             assert_eq!(rings.subjects(), whole.subjects(me));
-            assert_eq!(rings.len(), here.len());
+            assert_eq!(rings.len(), members.len());
         }
         assert!((1..200).contains(&refills), "{refills}");
     }

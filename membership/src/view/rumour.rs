@@ -9,9 +9,9 @@
 //!   record first. So no claim can refer to a member or an incarnation that never existed.
 //!
 //! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is the
-//! present belief about the member, or `None` if it is unknown.
+//! current belief about the member, or `None` if it is unknown.
 //!
-//! [`Membership`](crate::Membership) calls these functions and then acts on the result (timers, dials, events); the
+//! `merge` and `local` call these functions and then act on the result (timers, dials, events); the
 //! model checker runs the same functions through every order of arrival.
 
 use crate::view::version::{State, Version};
@@ -45,7 +45,7 @@ pub enum ClaimDecision {
 pub enum SelfDecision {
     /// Ignore it: no accusation, outdated, or we have stopped.
     Ignore,
-    /// Request the record: it is of a later process life, so another process uses our key.
+    /// Request the record: it is of a newer generation, so another process uses our key.
     NewerGeneration,
     /// Refuse it: we never had that incarnation. Following it would let one liar raise our incarnation in steps that
     /// peers refuse.
@@ -55,44 +55,44 @@ pub enum SelfDecision {
 }
 
 /// Decides on a record. The caller checks its signature and other bounds before accepting it.
-pub fn on_record(known: Option<Version>, heard: Version) -> RecordDecision {
+pub fn on_record(known: Option<Version>, received: Version) -> RecordDecision {
     match known {
-        Some(version) if version >= heard => RecordDecision::Stale,
-        Some(version) if is_jump(version, heard) => RecordDecision::TooFarAhead,
+        Some(version) if version >= received => RecordDecision::Stale,
+        Some(version) if is_jump(version, received) => RecordDecision::TooFarAhead,
         _ => RecordDecision::Accept,
     }
 }
 
-fn is_jump(known: Version, heard: Version) -> bool {
-    known.generation == heard.generation
-        && heard.incarnation.get() > known.incarnation.get().saturating_add(INCARNATION_STEP_MAX)
+fn is_jump(known: Version, received: Version) -> bool {
+    known.generation == received.generation
+        && received.incarnation.get() > known.incarnation.get().saturating_add(INCARNATION_STEP_MAX)
 }
 
 /// Decides on a claim.
-pub fn on_claim(known: Option<Version>, heard: Version) -> ClaimDecision {
+pub fn on_claim(known: Option<Version>, received: Version) -> ClaimDecision {
     match known {
-        Some(version) if version.is_same_incarnation(&heard) => {
-            if version >= heard {
+        Some(version) if version.is_same_incarnation(&received) => {
+            if version >= received {
                 ClaimDecision::Ignore
             } else {
                 ClaimDecision::Accept
             }
         }
-        _ if is_wanted(known, heard) => ClaimDecision::RequestRecord,
+        _ if is_wanted(known, received) => ClaimDecision::RequestRecord,
         _ => ClaimDecision::Ignore,
     }
 }
 
 /// Whether to request the proof of a belief that arrived without one.
-pub fn is_wanted(known: Option<Version>, heard: Version) -> bool {
-    known.is_none_or(|version| heard > version)
+pub fn is_wanted(known: Option<Version>, received: Version) -> bool {
+    known.is_none_or(|version| received > version)
 }
 
 /// Decides on a peer's belief about this node; `own` is the version of our newest record.
-pub fn on_self(own: Version, heard: Version) -> SelfDecision {
-    let is_accused = matches!(heard.state, State::Suspect | State::Down);
-    if heard.generation != own.generation {
-        return if heard.generation > own.generation {
+pub fn on_self(own: Version, received: Version) -> SelfDecision {
+    let is_accused = matches!(received.state, State::Suspect | State::Down);
+    if received.generation != own.generation {
+        return if received.generation > own.generation {
             SelfDecision::NewerGeneration
         } else {
             SelfDecision::Ignore
@@ -101,8 +101,8 @@ pub fn on_self(own: Version, heard: Version) -> SelfDecision {
     if !is_accused || own.state == State::Stopped {
         return SelfDecision::Ignore;
     }
-    // Only we raise our incarnation, so no peer can have seen a higher one of this process life.
-    match heard.incarnation.cmp(&own.incarnation) {
+    // Only we raise our incarnation, so no peer can have seen a higher one of this generation.
+    match received.incarnation.cmp(&own.incarnation) {
         std::cmp::Ordering::Less => SelfDecision::Ignore,
         std::cmp::Ordering::Equal => SelfDecision::Refute,
         std::cmp::Ordering::Greater => SelfDecision::UnknownIncarnation,
@@ -132,19 +132,19 @@ mod tests {
     }
 
     #[test]
-    fn a_record_may_skip_incarnations_but_not_very_many() {
-        let (here, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
-        assert_eq!(on_record(here, v(1 + step, State::Alive)), RecordDecision::Accept);
-        assert_eq!(on_record(here, v(2 + step, State::Alive)), RecordDecision::TooFarAhead);
+    fn a_record_may_skip_a_bounded_number_of_incarnations() {
+        let (known, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
+        assert_eq!(on_record(known, v(1 + step, State::Alive)), RecordDecision::Accept);
+        assert_eq!(on_record(known, v(2 + step, State::Alive)), RecordDecision::TooFarAhead);
     }
 
     #[test]
-    fn a_claim_is_about_the_known_incarnation_or_asks_for_the_record() {
-        let here = Some(v(2, State::Suspect));
-        assert_eq!(on_claim(here, v(2, State::Down)), ClaimDecision::Accept);
-        assert_eq!(on_claim(here, v(2, State::Suspect)), ClaimDecision::Ignore);
-        assert_eq!(on_claim(here, v(1, State::Down)), ClaimDecision::Ignore);
-        assert_eq!(on_claim(here, v(3, State::Down)), ClaimDecision::RequestRecord);
+    fn a_claim_about_an_unknown_incarnation_requests_the_record() {
+        let known = Some(v(2, State::Suspect));
+        assert_eq!(on_claim(known, v(2, State::Down)), ClaimDecision::Accept);
+        assert_eq!(on_claim(known, v(2, State::Suspect)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(known, v(1, State::Down)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(known, v(3, State::Down)), ClaimDecision::RequestRecord);
         assert_eq!(on_claim(None, v(1, State::Suspect)), ClaimDecision::RequestRecord);
         assert_eq!(on_claim(None, v(1, State::Down)), ClaimDecision::RequestRecord);
     }

@@ -14,7 +14,7 @@ use std::fmt;
 pub enum State {
     /// It answers pings.
     Alive,
-    /// It doesn't answer, and a verifier couldn't reach it either. It has time to refute.
+    /// It doesn't answer, and an indirect prober couldn't reach it either. It has time to refute.
     Suspect,
     /// Enough members couldn't reach it for long enough.
     Down,
@@ -23,7 +23,7 @@ pub enum State {
 }
 
 impl State {
-    /// Whether the member takes part: it is observed and asked for verifications.
+    /// Whether the member takes part: it is observed, and asked for indirect probes.
     pub const fn is_online(self) -> bool {
         matches!(self, State::Alive | State::Suspect)
     }
@@ -45,21 +45,16 @@ impl fmt::Display for State {
 pub struct Version {
     /// The member's generation.
     pub generation: Generation,
-    /// The member's version number within that process life.
+    /// The member's version number within that generation.
     pub incarnation: Incarnation,
     /// The member's state at that incarnation.
     pub state: State,
 }
 
 impl Version {
-    /// Generation and incarnation, without the state.
-    pub(crate) fn life(&self) -> (Generation, Incarnation) {
-        (self.generation, self.incarnation)
-    }
-
     /// Whether both refer to the same generation and incarnation.
     pub fn is_same_incarnation(&self, other: &Version) -> bool {
-        self.life() == other.life()
+        (self.generation, self.incarnation) == (other.generation, other.incarnation)
     }
 }
 

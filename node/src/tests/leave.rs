@@ -1,4 +1,4 @@
-//! Leaving for good: the hand-over, and the reasons to refuse it.
+//! Leaving permanently: the hand-over, and the reasons to refuse it.
 
 use super::*;
 use crate::{LeaveError, Left, SoleCopies};
@@ -10,7 +10,7 @@ const CLEAN: Result<Left, LeaveError> =
 
 impl World {
     fn leave(&mut self, id: NodeId, force: bool) {
-        self.give(id, Input::Leave { request: LEAVE, force, until: None });
+        self.input(id, Input::Leave { request: LEAVE, force, until: None });
     }
 
     fn left(&mut self, id: NodeId) -> Result<Left, LeaveError> {
@@ -21,11 +21,11 @@ impl World {
     }
 
     fn shut_down(&mut self, id: NodeId, peer: NodeId) {
-        self.give(id, Membership::Stop);
+        self.input(id, Membership::Stop);
         self.run(S);
         self.hosts.stop(self.hosts.host_of(&id).unwrap());
         self.links.clear();
-        self.give(peer, Input::Disconnected { peer: id, reason: DisconnectCause::Closed });
+        self.input(peer, Input::Disconnected { peer: id, reason: DisconnectCause::Closed });
     }
 
     fn has(&self, id: NodeId, key: &str) -> bool {
@@ -51,7 +51,7 @@ fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
 }
 
 #[test]
-fn a_leave_is_refused_while_the_others_are_off_unless_it_is_forced() {
+fn a_leave_is_refused_while_all_peers_are_offline_unless_forced() {
     let (mut world, a, b) = pair();
     world.shut_down(b, a);
     world.write(a, 1, set("k", "v"), Wait::Local);
@@ -65,7 +65,7 @@ fn a_leave_is_refused_while_the_others_are_off_unless_it_is_forced() {
 }
 
 #[test]
-fn a_reader_is_no_successor() {
+fn a_leave_is_refused_if_only_a_reader_remains() {
     let mut world = World::new();
     let (writer, reader) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
     world.connect(writer, reader);
@@ -83,7 +83,7 @@ fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
     assert_eq!(world.left(a), Err(LeaveError::Unconfirmed));
     world.write(a, 1, set("stranded", "v"), Wait::Local);
     assert!(!world.has(a, "stranded"));
-    world.give(b, Membership::Stored { serial: u64::MAX - 1 });
+    world.input(b, Membership::Stored { serial: u64::MAX - 1 });
     world.leave(a, false);
     world.run(3 * S);
     assert_eq!(world.left(a), CLEAN);
@@ -108,11 +108,11 @@ fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_and_a_cancelled_one_at_once
     let (mut world, a, b) = pair();
     world.links.clear();
     world.hosts.stop(world.hosts.host_of(&b).unwrap());
-    world.give(a, Input::Leave { request: LEAVE, force: false, until: Some(world.now() + 5 * S) });
+    world.input(a, Input::Leave { request: LEAVE, force: false, until: Some(world.now() + 5 * S) });
     world.run(5 * S);
     assert!(matches!(world.left(a), Err(LeaveError::Timeout(_))));
     world.leave(a, false);
-    world.give(a, Input::Cancel { request: LEAVE });
+    world.input(a, Input::Cancel { request: LEAVE });
     world.write(a, 1, set("k", "v"), Wait::Local);
     assert!(world.has(a, "k"));
 }

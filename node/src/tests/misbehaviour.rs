@@ -14,8 +14,8 @@ fn hostile() -> NodeId {
     keypair(9).id()
 }
 
-pub(super) fn dot(node: NodeId, life: u64, counter: u64) -> Dot {
-    Dot::new(ReplicaId { node, generation: Generation::new(life) }, counter)
+pub(super) fn dot(node: NodeId, generation: u64, counter: u64) -> Dot {
+    Dot::new(ReplicaId { node, generation: Generation::new(generation) }, counter)
 }
 
 pub(super) fn entry(
@@ -41,10 +41,10 @@ impl World {
     pub(super) fn send_message(&mut self, to: NodeId, from: NodeId, message: Message) {
         let (lane, bytes) = (message.lane(), wire::encode(&wire::Frame::Gossip(message)));
         assert!(bytes.len() <= lane.frame_bytes_max());
-        self.give(to, Input::Frame { from, lane, bytes });
+        self.input(to, Input::Frame { from, lane, bytes });
     }
 
-    pub(super) fn offer(&mut self, to: NodeId, from: NodeId, entry: Entry) {
+    pub(super) fn relay_entry(&mut self, to: NodeId, from: NodeId, entry: Entry) {
         self.send_message(
             to,
             from,
@@ -52,9 +52,9 @@ impl World {
         );
     }
 
-    pub(super) fn send_record_of_member(&mut self, to: NodeId, from: NodeId, record: Record) {
+    pub(super) fn send_member_record(&mut self, to: NodeId, from: NodeId, record: Record) {
         let updates = chinwag_membership::Message::Updates(vec![Update::Record(Arc::new(record))]);
-        self.give(
+        self.input(
             to,
             Input::Frame { from, lane: Lane::Gossip, bytes: wire::encode(&wire::Frame::Membership(updates)) },
         );
@@ -64,14 +64,17 @@ impl World {
         self.node(id).membership().records().find(|record| record.id() == id).unwrap().clone()
     }
 
-    pub(super) fn notify(&mut self, at: NodeId, notice: Notice) {
-        self.give(at, Membership::Notices(vec![Arc::new(notice)]));
+    pub(super) fn change_access(&mut self, at: NodeId, notice: Notice) {
+        self.input(at, Membership::Notices(vec![Arc::new(notice)]));
         self.run(S);
     }
 
     pub(super) fn evict(&mut self, at: NodeId, node: NodeId) {
-        self.notify(at, Notice::Eviction(Eviction::by_root(&self.root, node, "x".parse().unwrap(), WALL)));
-        self.give(at, Input::Disconnected { peer: node, reason: DisconnectCause::Local });
+        self.change_access(
+            at,
+            Notice::Eviction(Eviction::by_root(&self.root, node, "x".parse().unwrap(), WALL)),
+        );
+        self.input(at, Input::Disconnected { peer: node, reason: DisconnectCause::Local });
     }
 
     pub(super) fn read_key(&self, at: NodeId, key: &str) -> Option<Read> {
@@ -113,7 +116,7 @@ impl World {
     }
 }
 
-fn erases_by_whole_cells(role: Role) -> bool {
+fn erases_by_state_transfer(role: Role) -> bool {
     let (mut world, a, b) = overlay();
     world.admit(a, hostile(), role);
     let mut clock = world.node(a).gossip().replica().clock().clone();
@@ -124,8 +127,8 @@ fn erases_by_whole_cells(role: Role) -> bool {
 }
 
 #[test]
-fn a_member_can_erase_keys_by_whole_cells_and_a_reader_cannot() {
-    assert_eq!([Role::Member, Role::Reader].map(erases_by_whole_cells), [true, false]);
+fn a_member_can_erase_keys_by_state_transfer_and_a_reader_cannot() {
+    assert_eq!([Role::Member, Role::Reader].map(erases_by_state_transfer), [true, false]);
 }
 
 #[test]
@@ -134,9 +137,9 @@ fn a_reader_deletes_nothing_under_its_own_key_or_an_invented_one() {
         for author in [hostile(), keypair(10).id()] {
             let (mut world, a, b) = overlay();
             world.admit(a, hostile(), role);
-            world.offer(a, hostile(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
+            world.relay_entry(a, hostile(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
             assert!(world.read_key(a, "cfg").is_some(), "a removal counts under its own key only");
-            world.offer(a, hostile(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
+            world.relay_entry(a, hostile(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
             world.run(5 * S);
             assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_none()), [role == Role::Member; 2]);
         }
@@ -144,18 +147,18 @@ fn a_reader_deletes_nothing_under_its_own_key_or_an_invented_one() {
 }
 
 #[test]
-fn invented_lives_of_another_node_only_delay_it() {
+fn invented_generations_of_another_node_only_delay_its_writes() {
     let (mut world, a, b) = overlay();
-    let liar = hostile();
-    world.admit(a, liar, Role::Member);
-    let forged = world.signed(liar, entry(dot(b, 1_000, 1), "x", None, []));
-    world.send_message(a, liar, Message::Relay { bundles: vec![forged] });
+    let attacker = hostile();
+    world.admit(a, attacker, Role::Member);
+    let forged = world.signed(attacker, entry(dot(b, 1_000, 1), "x", None, []));
+    world.send_message(a, attacker, Message::Relay { bundles: vec![forged] });
     let replica = world.node(a).gossip().replica();
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
     // A promised clock has none.
     let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
     (0..=QUICK_LIVES_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
-    world.send_false_state(a, liar, clock, cells);
+    world.send_false_state(a, attacker, clock, cells);
     assert!(world.node(b).gossip().replica().clock().covers(dot(b, 1_000, 1)));
     world.run(60 * S);
     world.write(b, 2, set("k", "v"), Wait::Local);
@@ -169,17 +172,17 @@ fn a_void_grant_in_a_record_gives_no_rights() {
     let (mut world, a, b) = overlay();
     let (stolen, reader) = (keypair(8), keypair(9).id());
     let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
-    world.notify(a, Notice::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
+    world.change_access(a, Notice::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
     world.evict(a, stolen.id());
     world.admit(a, reader, Role::Reader);
-    world.offer(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
+    world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
     assert!(world.read_key(a, "cfg").is_some(), "control");
 
     let void = Grant::by_admin(&stolen, &of_stolen, reader, Role::Member, None).unwrap();
     let mut statement = world.record_of(b).statement().clone();
     (statement.id, statement.name) = (reader, "reader".parse().unwrap());
-    world.send_record_of_member(a, reader, Record::sign_statement(&keypair(9), void, statement));
-    world.offer(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
+    world.send_member_record(a, reader, Record::sign_statement(&keypair(9), void, statement));
+    world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
     world.run(3 * S);
     assert_eq!(
         [a, b].map(|at| world.read_key(at, "cfg").is_some()),
@@ -195,19 +198,19 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
         let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
         let old = world.record_of(b).grant().clone();
         world.connect(a, b);
-        world.notify(a, Notice::Grant(Grant::by_root(&world.root, b, Role::Member)));
+        world.change_access(a, Notice::Grant(Grant::by_root(&world.root, b, Role::Member)));
         // The grant is the last field of a record.
         use chinwag_base::codec::{decode, encode};
-        let genuine = world.record_of(b);
-        let mut bytes = encode(&*genuine);
+        let valid = world.record_of(b);
+        let mut bytes = encode(&*valid);
         if is_swapped {
-            bytes.truncate(bytes.len() - encode(genuine.grant()).len());
+            bytes.truncate(bytes.len() - encode(valid.grant()).len());
             bytes.extend(encode(&old));
         }
         let returning = world.join(3);
         let reader = hostile();
         world.admit(returning, reader, Role::Reader);
-        world.send_record_of_member(returning, reader, decode::<65_536, Record>(&bytes).unwrap());
+        world.send_member_record(returning, reader, decode::<65_536, Record>(&bytes).unwrap());
         assert_eq!(world.node(returning).membership().is_member(&b), !is_swapped);
         world.connect(returning, a);
         world.connect(returning, b);
@@ -219,19 +222,19 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     }
 }
 
-/// Whole cells have no signatures. `docs/src/operating/security.md` lists this as not protected.
+/// A state transfer has no signatures. `docs/src/operating/security.md` lists this as not protected.
 #[test]
-fn whole_cells_from_a_member_can_contain_a_value_in_another_members_name() {
+fn a_state_transfer_can_contain_a_value_in_another_members_name() {
     let (mut world, a, b) = overlay();
-    let liar = hostile();
-    world.admit(a, liar, Role::Member);
+    let attacker = hostile();
+    world.admit(a, attacker, Role::Member);
     let replica = world.node(a).gossip().replica();
     let (mut clock, mut cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
     let of_b = dot(b, 77, 1);
     clock.insert(of_b);
     let value = Value::new(b"forged".as_slice()).unwrap();
     cells.push(("order".parse().unwrap(), vec![Part::Sibling { dot: of_b, hlc: Hlc::ZERO, value }]));
-    world.send_false_state(a, liar, clock, cells);
+    world.send_false_state(a, attacker, clock, cells);
     assert!(world.read_key(b, "order").is_some());
 }
 
@@ -239,11 +242,11 @@ fn whole_cells_from_a_member_can_contain_a_value_in_another_members_name() {
 fn a_fork_ends_when_its_author_is_evicted_and_the_key_is_written_again() {
     let (mut world, a, b) = overlay();
     for (at, never_written) in [(a, 1), (b, 2)] {
-        let liar = hostile();
-        world.admit(at, liar, Role::Member);
-        let bundle =
-            world.signed(liar, entry(dot(liar, 1, 1), "x", Some("v"), [dot(liar, 7, never_written)]));
-        world.send(at, liar, bundle);
+        let attacker = hostile();
+        world.admit(at, attacker, Role::Member);
+        let bundle = world
+            .signed(attacker, entry(dot(attacker, 1, 1), "x", Some("v"), [dot(attacker, 7, never_written)]));
+        world.send(at, attacker, bundle);
     }
     for at in [a, b] {
         world.evict(at, keypair(9).id());
@@ -270,14 +273,18 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
         quorum: None,
     };
     assert!(world.ask(a, put("before")).result.is_ok(), "control");
-    let liar = hostile();
-    world.admit(a, liar, Role::Member);
+    let attacker = hostile();
+    world.admit(a, attacker, Role::Member);
     for n in 0..20 {
         let record = chinwag_dht::Record::blob([n], a, WALL).until(None, WALL);
         let message = chinwag_dht::Message::Put { rpc: RpcId(n.into()), record, forwarded: true };
-        world.give(
+        world.input(
             a,
-            Input::Frame { from: liar, lane: Lane::Bulk, bytes: wire::encode(&wire::Frame::Dht(message)) },
+            Input::Frame {
+                from: attacker,
+                lane: Lane::Bulk,
+                bytes: wire::encode(&wire::Frame::Dht(message)),
+            },
         );
     }
     world.run(S);

@@ -18,14 +18,14 @@ impl World {
     fn send_record(&mut self, to: NodeId, from: NodeId, message: Message) {
         let bytes = wire::encode(&wire::Frame::Dht(message));
         assert!(wire::may_be_signed(&bytes), "it would be checked ahead");
-        self.give(to, Input::Frame { from, lane: Lane::Bulk, bytes });
+        self.input(to, Input::Frame { from, lane: Lane::Bulk, bytes });
     }
 
     fn refused_signatures(&self) -> usize {
-        let is_it = |(_, event): &&(NodeId, Event)| {
+        let is_refusal = |(_, event): &&(NodeId, Event)| {
             matches!(event, Event::FrameRefused { why: FrameError::Signature, .. })
         };
-        self.events.iter().filter(is_it).count()
+        self.events.iter().filter(is_refusal).count()
     }
 
     /// The cell `k` as read through a node.
@@ -41,9 +41,9 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
     let (mut world, a, b) = pair();
     let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
     assert!(world.ask(a, put).result.is_ok());
-    let held = world.read_cell(a).unwrap();
+    let stored = world.read_cell(a).unwrap();
     let dot = |node| Dot::new(ReplicaId { node, generation: Generation::new(1) }, 99);
-    let plan = |edit: &Edit, node| held.plan(edit, dot(node), Hlc::new(1 << 40, 0), None).unwrap();
+    let plan = |edit: &Edit, node| stored.plan(edit, dot(node), Hlc::new(1 << 40, 0), None).unwrap();
     let overlay = OverlayId::of_root(&world.root.id());
     let signed = |mut cell: Cell, name: &str, overlay| {
         let by_b = Signer::new(Keypair::from_secret([2; 32]), overlay);
@@ -73,7 +73,7 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
         }
     }
     world.run(Duration::from_secs(5));
-    assert_eq!([world.read_cell(a), world.read_cell(b)], [Some(held.clone()), Some(held.clone())]);
+    assert_eq!([world.read_cell(a), world.read_cell(b)], [Some(stored.clone()), Some(stored.clone())]);
     // With its signature, a member may write, and is the author of what it has written.
     let cell = signed(plan(&write("by b"), a), "k", overlay);
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
@@ -90,9 +90,9 @@ fn a_node_signs_its_records_once_it_has_an_overlay() {
     let mut cell = Cell::new().plan(&write("x"), Dot::new(replica, 1), Hlc::ZERO, None).unwrap();
     assert!(!cell.sign(&key(), &Signer::new(alone.clone(), OverlayId::of_root(&alone.id()))));
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
-    let held = chinwag_dht::IndexEntry::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
+    let stored = chinwag_dht::IndexEntry::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
     let mut world = World::new();
-    let recovered = Recovered { records: vec![held], ..Recovered::default() };
+    let recovered = Recovered { records: vec![stored], ..Recovered::default() };
     let (a, b) = (world.join_as(1, Role::Member, recovered), world.join(2));
     world.connect(a, b);
     world.run(Duration::from_secs(90));

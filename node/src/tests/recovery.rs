@@ -9,14 +9,14 @@ use chinwag_gossip::Event::ExchangeAbandoned;
 fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
     for has_writes in [false, true] {
         let mut world = World::new();
-        let (a, gone, mut build) = (world.join(1), world.join(3), None);
+        let (a, crashed, mut build) = (world.join(1), world.join(3), None);
         let b = world.join_with(2, Role::Member, |config, me, now| {
             let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
             build = Some(builder);
             node
         });
         world.connect(a, b);
-        world.connect(gone, b);
+        world.connect(crashed, b);
         world.run(4 * LATENCY);
         assert_eq!(world.node(a).membership().member(world.now(), &b).unwrap().state, State::Alive);
 
@@ -31,12 +31,12 @@ fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
         assert_eq!(world.node(b).gossip().replica().position(), 0, "a row would overwrite one on the disk");
         assert!(world.replies.is_empty());
 
-        world.hosts.stop(world.hosts.host_of(&gone).unwrap());
-        world.disconnect(gone, b);
+        world.hosts.stop(world.hosts.host_of(&crashed).unwrap());
+        world.disconnect(crashed, b);
         let (now, host) = (world.now(), world.hosts.host_of(&b).unwrap());
         world.hosts.core_mut(host).unwrap().recover(now, wall, build.unwrap()(state));
         assert_eq!(world.node(b).gossip().peers().map(|view| view.peer).collect::<Vec<_>>(), [a]);
-        world.give(b, Input::Tick);
+        world.input(b, Input::Tick);
         world.run(Duration::from_millis(500));
         for id in [a, b] {
             assert_eq!(world.node(id).gossip().replica().len(), 2 * usize::from(has_writes));

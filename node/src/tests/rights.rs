@@ -24,12 +24,12 @@ impl World {
 fn a_guest_without_a_record_is_disconnected_when_its_grant_ends() {
     let (mut world, a, _) = overlay();
     let guest = keypair(9).id();
-    world.give(a, Input::Connected { peer: guest, grant: Box::new(world.guest_grant(guest, Role::Member)) });
-    world.offer(a, guest, entry(dot(guest, 1, 1), "early", Some("v"), []));
+    world.input(a, Input::Connected { peer: guest, grant: Box::new(world.guest_grant(guest, Role::Member)) });
+    world.relay_entry(a, guest, entry(dot(guest, 1, 1), "early", Some("v"), []));
     assert!(world.read_key(a, "early").is_some() && world.closed.is_empty());
-    world.give(a, Input::Wall(END));
+    world.input(a, Input::Wall(END));
     assert_eq!(world.closed, [(a, guest)]);
-    world.offer(a, guest, entry(dot(guest, 1, 2), "late", Some("v"), []));
+    world.relay_entry(a, guest, entry(dot(guest, 1, 2), "late", Some("v"), []));
     assert_eq!(world.read_key(a, "late"), None, "a frame that was already on its way");
 }
 
@@ -42,13 +42,13 @@ fn the_role_of_an_open_connection_follows_its_grants() {
     let mut may_write = |world: &mut World| {
         counter += 1;
         let key = format!("k{counter}");
-        world.offer(a, peer, entry(dot(peer, 1, counter), &key, Some("v"), []));
+        world.relay_entry(a, peer, entry(dot(peer, 1, counter), &key, Some("v"), []));
         world.read_key(a, &key).is_some()
     };
     assert!(!may_write(&mut world));
-    world.notify(a, Notice::Grant(world.guest_grant(peer, Role::Member)));
+    world.change_access(a, Notice::Grant(world.guest_grant(peer, Role::Member)));
     assert!(may_write(&mut world));
-    world.give(a, Input::Wall(END));
+    world.input(a, Input::Wall(END));
     assert!(!may_write(&mut world) && world.closed.is_empty(), "it is still a reader");
 }
 
@@ -57,24 +57,24 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     let (mut world, a, absent) = overlay();
     let guest = world.join_as(3, Role::Reader, Recovered::default());
     world.connect(a, guest);
-    world.notify(a, Notice::Grant(world.grants[&guest].clone()));
-    world.notify(a, Notice::Grant(world.guest_grant(guest, Role::Member)));
+    world.change_access(a, Notice::Grant(world.grants[&guest].clone()));
+    world.change_access(a, Notice::Grant(world.guest_grant(guest, Role::Member)));
     world.run(3 * S);
     // The log keeps entries for a member that is down.
     let host = world.hosts.host_of(&absent).unwrap();
     world.hosts.stop(host);
     world.links.retain(|(one, other)| *one != absent && *other != absent);
     for peer in [a, guest] {
-        world.give(peer, Input::Disconnected { peer: absent, reason: DisconnectCause::Local });
+        world.input(peer, Input::Disconnected { peer: absent, reason: DisconnectCause::Local });
     }
     world.write(guest, 1, set("k", "v"), Wait::Local);
     world.run(S);
-    [a, guest].into_iter().for_each(|at| world.give(at, Input::Wall(END)));
+    [a, guest].into_iter().for_each(|at| world.input(at, Input::Wall(END)));
     world.write(guest, 2, set("late", "v"), Wait::Local);
     let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
     assert_eq!(world.replies[&(guest, RequestId(2))], refused);
 
-    // It knows the roll and the guest's record before any entry arrives.
+    // It knows the access list and the guest's record before any entry arrives.
     let known = world.node(a).membership();
     let record =
         |record: &Arc<_>| chinwag_membership::StoredMember { record: Arc::clone(record), offline_for: S };
@@ -84,7 +84,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
         is_partial: false,
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });
-    world.give(newcomer, Input::Wall(END));
+    world.input(newcomer, Input::Wall(END));
     assert_eq!(world.role_of(newcomer, guest), Some(Role::Reader));
     let write = world.token(guest, 1)[0];
     let bundle = world.node(a).gossip().replica().bundle(write).unwrap().clone();
@@ -110,10 +110,10 @@ fn a_clock_that_is_ahead_deletes_nothing_of_a_guest() {
     );
     world.run(S);
     assert!(world.read_key(a, "here").is_some());
-    world.give(a, Input::Wall(END));
+    world.input(a, Input::Wall(END));
     world.run(600 * S);
     assert_eq!((world.role_of(a, guest), world.read_key(a, "here")), (None, None));
-    world.give(a, Input::Wall(WALL.plus_ms(602_000)));
+    world.input(a, Input::Wall(WALL.plus_ms(602_000)));
     world.connect(a, guest);
     world.run(60 * S);
     assert_eq!(world.role_of(a, guest), Some(Role::Member));
