@@ -4,38 +4,35 @@
 //! in by the caller, and so are seeded random generators.
 
 pub mod address;
+pub mod auth;
 pub mod blob;
 pub mod codec;
 pub mod digest;
-pub mod grant;
 pub mod hex;
 pub mod identity;
-pub mod invite;
 pub mod key;
 pub mod limits;
 pub mod member_health;
 pub mod name;
 pub mod pattern;
-pub mod role;
-pub mod roll;
-pub mod root_code;
 pub mod rtt;
 pub mod tag;
 pub mod time;
 
 pub use address::Address;
+pub use auth::access_list::{Exclusion, Notice, Roll};
+pub use auth::grant::{Grant, GrantError};
+pub use auth::invite::{Invite, InviteError, InviteProof};
+pub use auth::removal::Eviction;
+pub use auth::role::Role;
+pub use auth::root_code::{RootCode, RootCodeError};
 pub use blob::BlobHash;
 pub use digest::Digest;
-pub use grant::{Eviction, Grant, GrantError};
 pub use identity::{Generation, Incarnation, Keypair, NodeId, OverlayId, ReplicaId, Signature};
-pub use invite::{Invite, InviteError, InviteProof};
 pub use key::{Key, Value};
 pub use member_health::{HealthKind, MemberHealth};
 pub use name::{Name, OverlayName};
 pub use pattern::{Pattern, PatternError};
-pub use role::Role;
-pub use roll::{Exclusion, Notice, Roll};
-pub use root_code::{RootCode, RootCodeError};
 pub use rtt::RttEstimator;
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};

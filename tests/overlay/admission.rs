@@ -3,7 +3,7 @@
 use crate::support::{Ground, agree, eventually, register, set, so};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{InviteRequest, JoinRequest, Kind};
-use chinwag_base::invite::OverlayHint;
+use chinwag_base::auth::invite::OverlayHint;
 use chinwag_base::{Invite, Role};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
@@ -80,7 +80,7 @@ async fn every_bad_invite_is_told_apart() {
 
     // Unknown to the inviter: a secret that it never gave out.
     let mut unknown: Invite = token.parse().unwrap();
-    unknown.secret = chinwag_base::invite::Secret::from_bytes([7; 10]);
+    unknown.secret = chinwag_base::auth::invite::Secret::from_bytes([7; 10]);
     let told = join("beta", &unknown.to_string()).await.exits(4);
     told.says("does not know this invite");
 

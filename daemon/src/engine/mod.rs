@@ -35,7 +35,7 @@ use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::invite::Secret;
+use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::Verifier;

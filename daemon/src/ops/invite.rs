@@ -10,7 +10,7 @@ use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use crate::store::state::Offer;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
-use chinwag_base::invite::{OverlayHint, Secret};
+use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Role};
 use chinwag_node::Node;

@@ -1,6 +1,6 @@
 //! Real values of the decoded types, created from fixed keys so that the seeds don't change.
 
-use chinwag_base::invite::{OverlayHint, Secret};
+use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::{
     Address, Digest, Generation, Grant, Incarnation, Invite, Keypair, NodeId, OverlayId, ReplicaId, Role,
     Value, WallTime,

@@ -1,9 +1,9 @@
-//! The rule for evictions ([`chinwag_base::roll`]), for every small set of notices.
+//! The rule for evictions ([`chinwag_base::auth::access_list`]), for every small set of notices.
 //!
 //! Members hold a set of signed notices that only grows, and receive them in any order. [`check`] visits every set with the
 //! founder's grant and a number of other notices. The daemon's own [`Evicted`] reads them.
 
-use chinwag_base::roll::Evicted;
+use chinwag_base::auth::access_list::Evicted;
 
 /// The nodes of the model: the root, which only signs, and four that can each be a member or an admin.
 pub const NODES: usize = 5;

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The transport has proved both keys, so a stolen grant is useless. A joiner has no grant yet, and knows neither the overlay's
-//! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::invite`]).
+//! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::auth::invite`]).
 
 use chinwag_base::{
     Eviction, Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, WallTime,

@@ -6,7 +6,7 @@
 
 use super::INVITES;
 use super::rows::Row;
-use chinwag_base::invite::{InviteKey, Secret};
+use chinwag_base::auth::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
 use chinwag_base::{InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};

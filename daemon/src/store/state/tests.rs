@@ -2,7 +2,7 @@
 
 use super::faulty::{Faults, alter};
 use super::*;
-use chinwag_base::invite::Secret;
+use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
 use chinwag_base::{Keypair, NodeId, OverlayId, ReplicaId};
 use chinwag_crdt::{

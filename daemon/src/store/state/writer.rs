@@ -6,7 +6,7 @@ use super::invites::{self, OpenInvite, Redeemed, Shown};
 use super::replaced::Saved;
 use super::{CACHE_BYTES, Compacted, FORMAT, INVITES, Meter, Snapshot, Store, journal, replaced, state};
 use chinwag_base::WallTime;
-use chinwag_base::invite::Secret;
+use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS, DISK_PROBE_MS};
 use chinwag_crdt::{Checkpoint, Replaced, Row};
 use chinwag_gossip::BatchId;

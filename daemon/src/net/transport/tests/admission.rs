@@ -3,7 +3,7 @@
 use super::harness::*;
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{DialFailure, NetEvent, RedeemError, Redeemed, identify, redeem};
-use chinwag_base::invite::{OverlayHint, Secret};
+use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::{Grant, GrantError, Invite, Role};
 use std::sync::atomic::Ordering;
 

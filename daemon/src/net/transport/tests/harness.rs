@@ -7,7 +7,7 @@ use crate::net::transport::base::base_transport;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::handler::Substream;
 use crate::net::transport::{Inbox, NetEvent, Network, NetworkConfig, start};
-use chinwag_base::invite::Secret;
+use chinwag_base::auth::invite::Secret;
 use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, OverlayId, Role, WallTime};
 use chinwag_crdt::Verifier;
 use futures::future::BoxFuture;

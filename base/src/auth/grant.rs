@@ -1,18 +1,17 @@
-//! Grants and evictions: signed statements of an overlay's admins about its members.
+//! Grants: certificates that admit a node to an overlay.
 //!
 //! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's grant. Admins sign
 //! all others, and each grant carries those of its signers up to the root, so that it can be verified alone. The transport
 //! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
-//! the [`Eviction`] of a member; [`Roll`](crate::Roll) decides which of them count.
+//! the [`Eviction`](crate::Removal) of a member; [`Roll`](crate::Roll) decides which of them count.
 //!
 //! **Grants don't expire**, except those of guests. An overlay has no server that could renew them: an end on an admin's grant
 //! would end the whole overlay on one day, and a machine that was founded, or is started, with a wrong clock would lock itself
 //! out. So checking a signature needs no clock, and an admin's grant never ends.
 
+use super::role::Role;
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
 use crate::limits::RANK_MAX;
-use crate::name::Name;
-use crate::role::Role;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +53,7 @@ pub struct Grant {
     root: NodeId,
 }
 
-/// Why a grant or an eviction is refused.
+/// Why a grant or a removal is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum GrantError {
     /// The grant names another overlay.
@@ -130,6 +129,11 @@ impl Grant {
         self.admins.first().map_or(self.root, |admin| admin.terms.node)
     }
 
+    /// The overlay's root key.
+    pub(super) fn root(&self) -> NodeId {
+        self.root
+    }
+
     /// When the grant ends; `None` if it doesn't.
     pub fn until(&self) -> Option<WallTime> {
         self.signed.terms.until.filter(|_| self.role() != Role::Admin)
@@ -174,110 +178,6 @@ impl Grant {
     pub fn weight(&self) -> usize {
         const SIGNED: usize = 16 + 32 + 1 + 10 + 64;
         SIGNED * (1 + self.admins.len()) + 32 + 1
-    }
-}
-
-/// A signed statement that a node is out of the overlay for good. Its signer is an admin, the root, or the node itself: a *leave*.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Eviction {
-    node: NodeId,
-    name: Name,
-    at: WallTime,
-    /// The signer's own grant. The root's names itself, see [`Eviction::by_root`].
-    by: Grant,
-    signature: Signature,
-}
-
-impl Eviction {
-    /// An eviction signed by an admin, whose own grant is `own`. The name and the time are shown to people and decide nothing.
-    ///
-    /// # Errors
-    /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`.
-    pub fn by_admin(
-        admin: &Keypair,
-        own: Grant,
-        node: NodeId,
-        name: Name,
-        at: WallTime,
-    ) -> Result<Self, GrantError> {
-        if own.role() != Role::Admin || own.node() != admin.id() {
-            return Err(GrantError::Forged);
-        }
-        let signature = admin.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Ok(Eviction { node, name, at, by: own, signature })
-    }
-
-    /// The leave of the node that has `keypair` and the grant `own`. It voids nothing that the node has signed as an admin.
-    pub fn leave(keypair: &Keypair, own: Grant, name: Name, at: WallTime) -> Self {
-        let node = keypair.id();
-        let signature = keypair.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Eviction { node, name, at, by: own, signature }
-    }
-
-    /// Whether the node has signed this itself.
-    pub fn is_leave(&self) -> bool {
-        self.signer() == self.node
-    }
-
-    /// An eviction signed by the overlay's root key, which counts for every node.
-    pub fn by_root(root: &Keypair, node: NodeId, name: Name, at: WallTime) -> Self {
-        let own = Grant::by_root(root, root.id(), Role::Admin);
-        let signature = root.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Eviction { node, name, at, by: own, signature }
-    }
-
-    fn signed_bytes(overlay: OverlayId, node: NodeId, name: &Name, at: WallTime) -> Vec<u8> {
-        let mut bytes = b"chinwag evict 1\0".to_vec();
-        bytes.extend_from_slice(overlay.as_bytes());
-        bytes.extend_from_slice(node.as_bytes());
-        bytes.extend_from_slice(&at.unix_ms().to_be_bytes());
-        bytes.extend_from_slice(name.as_str().as_bytes());
-        bytes
-    }
-
-    /// The evicted node.
-    pub fn node(&self) -> NodeId {
-        self.node
-    }
-
-    /// The name of the evicted node.
-    pub fn name(&self) -> &Name {
-        &self.name
-    }
-
-    /// When it was signed, by the signer's clock.
-    pub fn at(&self) -> WallTime {
-        self.at
-    }
-
-    /// The signer.
-    pub fn signer(&self) -> NodeId {
-        self.by.node()
-    }
-
-    /// The admins behind it, down to its signer, as [`Grant::admins`] lists them. None if the root signed it.
-    pub fn admins(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.by.admins().filter(|admin| *admin != self.by.root)
-    }
-
-    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this.
-    ///
-    /// # Errors
-    /// The first [`GrantError`] that applies.
-    pub fn verify(&self, overlay: OverlayId) -> Result<(), GrantError> {
-        let signer = self.signer();
-        let is_signed =
-            || signer.verify(&Self::signed_bytes(overlay, self.node, &self.name, self.at), &self.signature);
-        let may_sign = self.by.verify(overlay, signer)? == Role::Admin || self.is_leave();
-        if !may_sign || !is_signed() {
-            return Err(GrantError::Forged);
-        }
-        Ok(())
-    }
-
-    /// Upper bound of its encoded size in bytes.
-    pub fn weight(&self) -> usize {
-        32 + 1 + self.name.as_str().len() + 9 + 64 + self.by.weight()
     }
 }
 
@@ -356,33 +256,5 @@ mod tests {
         let until = |role| Grant::by_admin(&ada, &own, key(3).id(), role, end).unwrap().until();
         assert_eq!([Role::Reader, Role::Member, Role::Admin].map(until), [end, end, None]);
         assert_eq!(Grant::by_admin(&ada, &own, key(3).id(), Role::Member, None).unwrap().until(), None);
-    }
-
-    #[test]
-    fn only_an_admin_or_the_root_evicts() {
-        let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
-        let (overlay, at) = (OverlayId::of_root(&root.id()), WallTime::from_unix_ms(7));
-        let name = || "bob".parse::<Name>().unwrap();
-        let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-        let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member, None).unwrap();
-        let eviction = Eviction::by_admin(&ada, admin.clone(), bob.id(), name(), at).unwrap();
-        assert_eq!(eviction.verify(overlay), Ok(()));
-        assert_eq!(eviction.admins().collect::<Vec<_>>(), [ada.id()]);
-        assert!(codec::encode(&eviction).len() <= eviction.weight());
-        let by_root = Eviction::by_root(&root, ada.id(), name(), at);
-        assert_eq!((by_root.verify(overlay), by_root.admins().count()), (Ok(()), 0));
-
-        assert_eq!(Eviction::by_admin(&bob, member.clone(), ada.id(), name(), at), Err(GrantError::Forged));
-        assert_eq!(Eviction::by_admin(&eve, admin, bob.id(), name(), at), Err(GrantError::Forged));
-        assert_eq!(eviction.verify(OverlayId::of_root(&eve.id())), Err(GrantError::Foreign));
-        for forged in [
-            Eviction { node: eve.id(), ..eviction.clone() },
-            Eviction { name: "eve".parse().unwrap(), ..eviction.clone() },
-            Eviction { at: WallTime::from_unix_ms(8), ..eviction.clone() },
-            Eviction { by: member, ..eviction.clone() },
-            Eviction { by: Grant::by_root(&root, eve.id(), Role::Admin), ..eviction },
-        ] {
-            assert_eq!(forged.verify(overlay), Err(GrantError::Forged));
-        }
     }
 }

@@ -28,7 +28,7 @@ const PREFIX: &str = "cw2";
 /// The command that `chinwag invite` prints before the token: it may be pasted as well.
 const COMMAND: &str = "chinwagjoin";
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-pub(crate) const CHECKSUM_CHARS: usize = 4;
+pub(super) const CHECKSUM_CHARS: usize = 4;
 /// A token with every address that an inviter may list stays below this; longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 2_048;
 /// The port that the shortest tokens leave out. It is a part of the format, whatever daemons listen on.
@@ -287,7 +287,7 @@ fn has_version(text: &str) -> bool {
 }
 
 /// What people type for what was printed: lower case, and the letters that Crockford reads as digits.
-pub(crate) fn normal(c: char) -> char {
+pub(super) fn normal(c: char) -> char {
     match c.to_ascii_uppercase() {
         'O' => '0',
         'I' | 'L' => '1',
@@ -295,7 +295,7 @@ pub(crate) fn normal(c: char) -> char {
     }
 }
 
-pub(crate) fn checksum(name: &str, text: &str) -> String {
+pub(super) fn checksum(name: &str, text: &str) -> String {
     let sum = crc32fast::hash(format!("{name}-{text}").as_bytes());
     (0..CHECKSUM_CHARS).map(|i| ALPHABET[(sum >> (5 * i) & 31) as usize] as char).collect()
 }
@@ -306,11 +306,11 @@ fn crockford() -> Encoding {
     Specification { symbols, ..Specification::new() }.encoding().expect("32 distinct ASCII symbols")
 }
 
-pub(crate) fn base32(bytes: &[u8]) -> String {
+pub(super) fn base32(bytes: &[u8]) -> String {
     crockford().encode(bytes)
 }
 
-pub(crate) fn unbase32(text: &str) -> Option<Vec<u8>> {
+pub(super) fn unbase32(text: &str) -> Option<Vec<u8>> {
     crockford().decode(text.as_bytes()).ok()
 }
 

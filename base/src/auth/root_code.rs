@@ -2,8 +2,8 @@
 //!
 //! `cwroot`, then 14 groups of four characters: the secret in Crockford's base32 and a checksum.
 
+use super::invite::{CHECKSUM_CHARS, base32, checksum, normal, unbase32};
 use crate::identity::Keypair;
-use crate::invite::{CHECKSUM_CHARS, base32, checksum, normal, unbase32};
 use std::fmt;
 use std::str::FromStr;
 

@@ -13,12 +13,13 @@
 //!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
+use super::grant::{Grant, GrantError};
+use super::removal::Eviction;
+use super::role::Role;
 use crate::codec;
 use crate::digest::Digest;
-use crate::grant::{Eviction, Grant, GrantError};
 use crate::identity::{NodeId, OverlayId};
 use crate::limits::{LEAVES_MAX, MEMBERS_MAX, ROLL_NOTICES_MAX};
-use crate::role::Role;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
