@@ -118,7 +118,7 @@ pub use history::{
 pub use index::{Endpoint, Index};
 pub use lab::LabCut;
 pub use leave::{HandOver, LeaveReply, LeaveRequest};
-pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, Removal, Via};
+pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
     StopRequest, Unsent,

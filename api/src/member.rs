@@ -39,7 +39,7 @@ pub struct FormerMember {
     /// The node's id.
     pub id: NodeId,
     /// The reason for its removal.
-    pub removal: Removal,
+    pub removal: RemovalReason,
     /// The time of the removal, by its signer's clock.
     pub at_unix_ms: u64,
 }
@@ -47,7 +47,7 @@ pub struct FormerMember {
 /// The reason why a node is no longer a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Removal {
+pub enum RemovalReason {
     /// The node has left.
     Left,
     /// The node was evicted, or the admin that signed its grant was.
@@ -57,7 +57,7 @@ pub enum Removal {
 }
 
 /// Writes the name that JSON uses.
-impl fmt::Display for Removal {
+impl fmt::Display for RemovalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }

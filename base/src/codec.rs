@@ -4,9 +4,9 @@
 //! a byte limit (without one, a message of 26 bytes can make a derived decoder allocate until the process aborts),
 //! trailing bytes are an error, and each type validates its own values.
 
-mod wary;
+mod no_prealloc;
 
-use self::wary::Wary;
+use self::no_prealloc::NoPrealloc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -71,7 +71,7 @@ fn bounded<const MEMORY: usize, T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(T, usize), bincode::error::DecodeError> {
     let config = bincode::config::standard().with_limit::<MEMORY>();
-    bincode::serde::borrow_decode_from_slice(bytes, config).map(|(Wary(value), read)| (value, read))
+    bincode::serde::borrow_decode_from_slice(bytes, config).map(|(NoPrealloc(value), read)| (value, read))
 }
 
 /// Truncates an error text, so that a peer can't choose its length in the log.

@@ -20,10 +20,10 @@ pub mod tag;
 pub mod time;
 
 pub use address::Address;
-pub use auth::access_list::{Exclusion, Notice, Roll};
+pub use auth::access_list::{AccessChange, AccessList, Exclusion};
 pub use auth::grant::{Grant, GrantError};
 pub use auth::invite::{Invite, InviteError, InviteProof};
-pub use auth::removal::Eviction;
+pub use auth::removal::Removal;
 pub use auth::role::Role;
 pub use auth::root_code::{RootCode, RootCodeError};
 pub use blob::BlobHash;

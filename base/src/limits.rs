@@ -26,7 +26,7 @@ pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 3_600 * 1_000;
 pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
 /// Values, elements and fields after which the driver interrupts a page of cells for other work: about half a millisecond.
 /// One key is always read at once.
-pub const LOOK_VALUES_MAX: usize = 512;
+pub const QUERY_STEP_VALUES_MAX: usize = 512;
 /// One log entry, encoded. It must fit a bulk frame beside the frame's own head.
 pub const ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// Dots of one replica that an encoded removal may name: bounded by the largest set and its concurrent copies.
@@ -61,18 +61,18 @@ pub const CLOCK_GAPS_MAX: usize = 4_096;
 /// clock doesn't have them: 1.5 MiB. A larger clock is sent and stored in pieces.
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
 /// Gaps stored of one peer's clock in addition to those in our own.
-pub const KNOWN_GAPS_MAX: usize = 16_384;
+pub const PEER_CLOCK_GAPS_MAX: usize = 16_384;
 /// Process lives in a replica's clock: about 100 MiB. Each life that wrote stays in every clock for ever (`crdt::clock`
 /// explains why). Beyond the limit only present members' lives are added, which their signed records prove.
-pub const LIVES_MAX: usize = 1024 * 1024;
+pub const GENERATIONS_MAX: usize = 1024 * 1024;
 /// Process lives of one node that may write immediately. A later one must run for a minute first, so that a crash loop
 /// doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
-pub const QUICK_LIVES_MAX: usize = 16_384;
+pub const UNTHROTTLED_GENERATIONS_MAX: usize = 16_384;
 /// One piece of the promise that opens a transfer of whole cells. It fits a bulk frame beside the largest sketch.
-pub const PROMISE_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
-/// The clock of a promise, which is kept in memory until all its pieces have arrived: [`LIVES_MAX`] process lives of 64
+pub const TRANSFER_CONTEXT_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
+/// The clock of a promise, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`] process lives of 64
 /// bytes each, and as much again for gaps.
-pub const PROMISE_CLOCK_BYTES_MAX: usize = 2 * 64 * LIVES_MAX;
+pub const TRANSFER_CLOCK_BYTES_MAX: usize = 2 * 64 * GENERATIONS_MAX;
 /// Size of a row in the store. The largest is a clock of [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each on disk, while the
 /// compact form on the wire fits a bulk frame.
 pub const ROW_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -83,7 +83,7 @@ pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;
 pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
 /// Removed dots stored because the removed writes haven't arrived. An entry that would exceed the limit waits until
 /// they have. Larger than the largest entry, so that a single entry always fits.
-pub const DOOMED_DOTS_MAX: usize = 65_536;
+pub const PENDING_REMOVALS_MAX: usize = 65_536;
 /// Bytes of deleted values saved in the data directory, in all: twice the size of the replicated state.
 pub const REPLACED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// Bytes of all snapshots together: a few of a state as large as the memory of a small machine.
@@ -120,17 +120,17 @@ pub const MEMBERS_MAX: usize = 10_000;
 pub const RANK_MAX: usize = 8;
 /// How far ahead of a writer's known writes another member may claim to have seen one: 2^31. A returning member is never that
 /// far behind, and a writer that has to skip counters has room for four billion such claims.
-pub const AHEAD_MAX: u64 = 1 << 31;
+pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
 /// Evictions, and grants that replace those of an evicted admin: one for each member, and as many evictions.
-pub const ROLL_NOTICES_MAX: usize = 2 * MEMBERS_MAX;
+pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
 /// Leaves in the roll. Invites are refused at half as many, so the leave of every member still fits.
 pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
 /// Records of former members, which are kept for their names and in case a grant admits them again.
-pub const FORMER_MEMBERS_MAX: usize = ROLL_NOTICES_MAX + LEAVES_MAX;
+pub const FORMER_MEMBERS_MAX: usize = ACCESS_CHANGES_MAX + LEAVES_MAX;
 /// The members file, with the largest records and notices that the bounds above admit: each has less than 4 KiB.
 pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 4_096;
 /// Notices of the roll in one frame. Each takes up to nine signatures to check, and the driver checks them.
-pub const NOTICES_PER_FRAME_MAX: usize = 64;
+pub const ACCESS_CHANGES_PER_FRAME_MAX: usize = 64;
 /// Verified records shared by the nodes of one process, so that each is checked and stored once: per member the latest
 /// and the three before, which some nodes may still have.
 pub const VERIFIED_RECORDS_MAX: usize = 4 * MEMBERS_MAX;
@@ -143,17 +143,17 @@ pub const ADDRESS_BYTES_MAX: usize = 160;
 /// Addresses that a member advertises: two transports on a handful of interfaces.
 pub const ADDRESSES_MAX: usize = 16;
 /// Members with evidence for `explain`: more than are in doubt at the same time.
-pub const CASES_MAX: usize = 256;
+pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence per member: the rounds before a verdict, and what followed.
-pub const EVIDENCE_PER_CASE_MAX: usize = 48;
+pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
 /// Reach calls (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
-pub const CALLS_MAX: usize = 16;
+pub const REACH_REQUESTS_MAX: usize = 16;
 /// Reach calls of one caller that a member processes at a time.
-pub const CALLS_OF_ONE_MAX: usize = 2;
+pub const REACH_REQUESTS_PER_PEER_MAX: usize = 2;
 /// Reach calls remembered for some seconds, to recognise duplicates.
-pub const CALLS_REMEMBERED_MAX: usize = 256;
+pub const REACH_REQUESTS_SEEN_MAX: usize = 256;
 /// Members listed as unheard in one report. It also contains the number of further ones.
-pub const UNHEARD_MAX: usize = 64;
+pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.
 pub const HOOK_QUEUE_MAX: usize = 256;
 /// Milliseconds between the starts of two `on-member` commands, so that many events don't start many processes at once.
@@ -172,7 +172,7 @@ pub const UPDATES_PER_FRAME_MAX: usize = 1_024;
 /// Concurrent investigations of one node.
 pub const INVESTIGATIONS_MAX: usize = 64;
 /// Concurrent probes of one node for the investigations of others.
-pub const VERIFICATIONS_MAX: usize = 256;
+pub const INDIRECT_PROBES_MAX: usize = 256;
 /// Concurrent dials of one node.
 pub const DIALS_MAX: usize = 8;
 
@@ -225,7 +225,7 @@ pub const INVITES_MAX: usize = 1_024;
 /// Uses of one invite.
 pub const INVITE_USES_MAX: u32 = 1_024;
 /// The longest life of an invite, in seconds: 30 days. A token is a key for any machine that reads it.
-pub const INVITE_LIFE_MAX_S: u64 = 30 * 24 * 3_600;
+pub const INVITE_TTL_S_MAX: u64 = 30 * 24 * 3_600;
 
 /// Bytes of one HTTP request's body: a batch of operations with its values, in JSON.
 pub const API_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -234,7 +234,7 @@ pub const API_QUEUE_MAX: usize = 1_024;
 /// Open connections to the API. Each can hold a buffer and a frame of a stream. Further clients are answered "busy".
 pub const API_CONNECTIONS_MAX: usize = 512;
 /// Connections above [`API_CONNECTIONS_MAX`] that are answered "busy" at a time. Further ones are closed without an answer.
-pub const API_TURNED_AWAY_MAX: usize = 64;
+pub const API_BUSY_REPLIES_MAX: usize = 64;
 /// How long a client of the API may take to send a request's header, or the next part of its body.
 pub const API_RECEIVE_MS_MAX: u64 = 30_000;
 /// How long a client of the API may read nothing while an answer or a stream waits for it. Then its connection is closed.
@@ -254,7 +254,7 @@ pub const WATCH_KEPT_MAX: usize = 4_096;
 /// Bytes of those changes, encoded, for all watchers together: four group commits of the largest size.
 pub const WATCH_KEPT_BYTES_MAX: usize = 4 * COMMIT_BYTES_MAX;
 /// Bytes of replaced values that one change lists. A deleted set may have had 40 MiB of elements.
-pub const CHANGE_WAS_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+pub const CHANGE_OLD_VALUES_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// Events that a daemon keeps while a client reads them. A reader that is further behind gets the number of those that it missed.
 pub const EVENTS_KEPT_MAX: usize = 2_048;
 /// Bytes of those events, encoded.
@@ -282,7 +282,7 @@ pub const COMPACTION_STUCK_MS: u64 = 600_000;
 /// The tasks that own the node and the network take a turn every second; after this time without one they hang.
 pub const TASK_STUCK_MS: u64 = 10_000;
 /// How long a disk may take to say how much space is free.
-pub const DISK_LOOK_STUCK_MS: u64 = 10_000;
+pub const DISK_QUERY_STUCK_MS: u64 = 10_000;
 /// An idle daemon whose health is asked for writes a row of its own to see that the disk takes it, at most this often.
 pub const DISK_PROBE_MS: u64 = 10_000;
 /// Free disk space below which a daemon is not healthy: one value of the largest size with the pages on the way to it.
@@ -302,13 +302,13 @@ pub const RECORD_BYTES_MAX: usize = 256 * 1024;
 /// Owners of one record.
 pub const OWNERS_MAX: usize = 20;
 /// Lifetime of a record from outside unless it is put again: one day as in Kademlia's paper, plus one in reserve.
-pub const RECORD_LIFE_MS_MAX: u64 = 48 * 3_600 * 1_000;
+pub const RECORD_TTL_MS_MAX: u64 = 48 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
 /// laptop that is found in a drawer; a member that is off for ever must not fill the owners' memory.
-pub const TOMBSTONE_LIFE_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
+pub const TOMBSTONE_TTL_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept after every member has been in sync. It covers a home that is restored from last
 /// month's backup.
-pub const TOMBSTONE_LIFE_MS: u64 = 30 * 24 * 3_600 * 1_000;
+pub const TOMBSTONE_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// Overhead of a record on its owner besides its value, rounded up: index row, key and id.
 pub const RECORD_OVERHEAD_BYTES: usize = 256;
 /// Records on one owner, whose index is in memory.
@@ -357,7 +357,7 @@ pub const HAND_OFF_RECORDS_MAX: usize = 4;
 /// which no node forwards to more peers than this.
 pub const PUSH_PEERS_MAX: usize = 32;
 /// Eager connections at the start. Fewer give a deep tree, more give more copies of the first entry.
-pub const BRANCHES_AT_FIRST: usize = 12;
+pub const INITIAL_EAGER_PEERS: usize = 12;
 /// Entries whose first sender along the tree is recorded, to recognise superfluous connections.
 pub const RELAYED_MAX: usize = 4_096;
 /// Peers asked at once for an announced entry that didn't arrive: a frame was already lost, and the next one may be
@@ -376,9 +376,9 @@ pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
 /// Symbols in the sketch of all cells, which can decode about 2,400 differences. They fit one frame.
 pub const CELL_SYMBOLS_MAX: usize = 8_192;
 /// Recently changed cells whose former id is remembered: as many as may change during an exchange.
-pub const RENAMED_CELLS_MAX: usize = 4_096;
+pub const FORMER_CELL_IDS_MAX: usize = 4_096;
 /// Cells in one question.
-pub const NAMED_CELLS_MAX: usize = 512;
+pub const REQUESTED_CELLS_MAX: usize = 512;
 /// Size of one part of a clock in bytes; a larger clock is sent in several parts.
 pub const CLOCK_PART_BYTES_MAX: usize = 256 * 1024;
 /// Parts in one clock report: half of the bulk queue for a slow peer, and about 70,000 replicas. A larger clock is sent

@@ -1,6 +1,6 @@
 //! Parsers for the flags that take a duration. They accept every form that [`chinwag_api::human::duration`] prints.
 
-use chinwag_base::limits::INVITE_LIFE_MAX_S;
+use chinwag_base::limits::INVITE_TTL_S_MAX;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 use std::time::Duration;
 
@@ -39,9 +39,9 @@ pub(crate) fn record_ttl(text: &str) -> Result<Duration, String> {
     bounded_ttl(text, RECORD_TTL_MAX)
 }
 
-/// Parses the ttl of an invite: from a second to [`INVITE_LIFE_MAX_S`].
+/// Parses the ttl of an invite: from a second to [`INVITE_TTL_S_MAX`].
 pub(crate) fn invite_ttl(text: &str) -> Result<Duration, String> {
-    bounded_ttl(text, Duration::from_secs(INVITE_LIFE_MAX_S))
+    bounded_ttl(text, Duration::from_secs(INVITE_TTL_S_MAX))
 }
 
 /// Parses the ttl of a guest's grant: from a second to ten years.

@@ -21,7 +21,7 @@
 use crate::whole::{Part, Promise, Slice};
 use crate::{Bundle, Dot, Entry, Refusal, Replica};
 use chinwag_base::limits::{
-    AHEAD_MAX, CLOCK_GAPS_MAX, DOOMED_DOTS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
+    CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
 };
 use chinwag_base::{Key, ReplicaId};
 
@@ -82,17 +82,17 @@ impl Replica {
     /// Whether no writer can have reached a counter, given what we have of it. Otherwise a malicious member could leave a writer
     /// no dots to go on with.
     fn is_too_far(&self, replica: ReplicaId, counter: u64) -> bool {
-        counter > AHEAD_MAX && counter - AHEAD_MAX > self.clock().last(replica)
+        counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
 
     fn room_for_doomed(&self, entry: &Entry) -> Result<(), Refusal> {
         let remembered = self.store().doomed().count() + self.staging().removed();
-        if remembered + entry.removed.len() <= DOOMED_DOTS_MAX {
+        if remembered + entry.removed.len() <= PENDING_REMOVALS_MAX {
             return Ok(());
         }
         let is_missing = |dot: &Dot| !self.is_here(*dot);
         let count = entry.removed.iter().filter(is_missing).count();
-        if count > 0 && remembered + count > DOOMED_DOTS_MAX {
+        if count > 0 && remembered + count > PENDING_REMOVALS_MAX {
             return Err(Refusal::TooManyDoomed { count });
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Replica {
         }
         let is_new = |(dot, key): &&(Dot, Key)| !self.store().doomed().contains(*dot, key);
         let count = promise.doomed.iter().filter(is_new).count();
-        if count > 0 && self.store().doomed().count() + count > 2 * DOOMED_DOTS_MAX {
+        if count > 0 && self.store().doomed().count() + count > 2 * PENDING_REMOVALS_MAX {
             return Err(Refusal::TooManyDoomed { count });
         }
         // Floors are stored in cells, so the memory limit bounds them.

@@ -2,7 +2,9 @@
 
 use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
 use crate::{Dot, Dots, Hlc, Kind, Lease, Lent};
-use chinwag_base::limits::{CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, LIVES_MAX, REMOVED_DOTS_MAX};
+use chinwag_base::limits::{
+    CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, REMOVED_DOTS_MAX,
+};
 use chinwag_base::{Key, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -154,7 +156,7 @@ pub enum Refusal {
         counter: u64,
     },
     /// Its process life is unknown and not a present member's, and the clock has no room for more lives.
-    #[error("its process life is unknown, and there are {LIVES_MAX} already")]
+    #[error("its process life is unknown, and there are {GENERATIONS_MAX} already")]
     TooManyLives,
     /// It would open too many gaps. Accepted once others have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]

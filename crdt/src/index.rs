@@ -8,7 +8,7 @@
 //! reveal it.
 
 use crate::sketch::Sketch;
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, RENAMED_CELLS_MAX};
+use chinwag_base::limits::{CELL_SYMBOLS_MAX, FORMER_CELL_IDS_MAX};
 use chinwag_base::{Digest, Key};
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -82,7 +82,7 @@ impl Index {
             self.update();
         }
         if let Some(id) = id_of(before) {
-            if self.renamed.len() >= RENAMED_CELLS_MAX {
+            if self.renamed.len() >= FORMER_CELL_IDS_MAX {
                 self.renamed.pop_front();
             }
             self.renamed.push_back((id, key));

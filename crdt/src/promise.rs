@@ -6,7 +6,7 @@
 //! which the promise has no marker.
 
 use crate::{Clock, Dot, Promise, Run};
-use chinwag_base::limits::PROMISE_PIECE_BYTES_MAX;
+use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
 use chinwag_base::{Key, ReplicaId};
 
 /// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
@@ -20,7 +20,7 @@ impl Clock {
         self.len() * REPLICA_BYTES + self.gaps() * GAP_BYTES
     }
 
-    /// The clock in pieces of at most [`PROMISE_PIECE_BYTES_MAX`] each, which share no replica.
+    /// The clock in pieces of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each, which share no replica.
     pub fn pieces(&self) -> impl Iterator<Item = Clock> + '_ {
         let weight = |replica: &ReplicaId| REPLICA_BYTES + GAP_BYTES * self.gaps_of(*replica);
         groups(self.replicas(), weight).map(|replicas| self.only(replicas))
@@ -34,9 +34,9 @@ impl Promise {
         self.clock.weight() + markers.sum::<usize>()
     }
 
-    /// Splits it into at least one piece of at most [`PROMISE_PIECE_BYTES_MAX`] each.
+    /// Splits it into at least one piece of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
     pub fn into_pieces(self) -> Vec<Promise> {
-        if self.weight() <= PROMISE_PIECE_BYTES_MAX {
+        if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];
         }
         let Promise { clock, doomed, floors } = self;
@@ -74,7 +74,8 @@ fn groups<T>(
     std::iter::from_fn(move || {
         let mut group = vec![items.next()?];
         let mut bytes = weight(&group[0]);
-        while let Some(item) = items.next_if(|item| bytes + weight(item) <= PROMISE_PIECE_BYTES_MAX) {
+        while let Some(item) = items.next_if(|item| bytes + weight(item) <= TRANSFER_CONTEXT_PIECE_BYTES_MAX)
+        {
             bytes += weight(&item);
             group.push(item);
         }

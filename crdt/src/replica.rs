@@ -24,7 +24,7 @@ use crate::{
     Refusal, Replaced, Signer, Term, What,
 };
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, LIVES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
+    BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
     STATE_BYTES_MAX,
 };
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
@@ -697,7 +697,7 @@ impl Replica {
 
     /// Whether the clock may cover writes of a process life.
     pub(crate) fn has_room_for_life(&self, life: ReplicaId) -> bool {
-        self.lives < LIVES_MAX || self.clock.last(life) > 0 || self.cells.terms().is_present(life)
+        self.lives < GENERATIONS_MAX || self.clock.last(life) > 0 || self.cells.terms().is_present(life)
     }
 
     /// Whether the memory limit allows so many more received bytes.

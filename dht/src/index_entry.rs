@@ -2,7 +2,7 @@
 
 use crate::cell::{Cell, CellError};
 use crate::record::{Content, Record, RecordKey, ValidRecord};
-use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS_MAX};
+use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
 use chinwag_base::{Digest, NodeId, Uptime, WallTime, codec};
 use chinwag_crdt::Signer;
 use serde::{Deserialize, Serialize};
@@ -125,7 +125,7 @@ impl IndexEntry {
                     return Ok(());
                 }
                 self.retention = if mine.is_deleted() {
-                    Retention { since: other.retention.since, ttl_ms: TOMBSTONE_LIFE_MS_MAX }
+                    Retention { since: other.retention.since, ttl_ms: TOMBSTONE_TTL_MS_MAX }
                 } else if theirs.is_deleted() {
                     self.retention
                 } else if mine.has_unseen_by(theirs) {
@@ -173,7 +173,7 @@ impl IndexEntry {
     /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same cell.
     pub(crate) fn to_tombstone(&self, since: Uptime) -> Option<IndexEntry> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.to_tombstone()?;
-        let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_LIFE_MS_MAX });
+        let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_TTL_MS_MAX });
         Some(IndexEntry {
             key: self.key.clone(),
             publisher,

@@ -19,7 +19,7 @@
 use crate::cell::Cell;
 use crate::distance::Id;
 use chinwag_base::limits::{
-    JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX, RECORD_LIFE_MS_MAX, TOMBSTONE_LIFE_MS_MAX,
+    JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX, RECORD_TTL_MS_MAX, TOMBSTONE_TTL_MS_MAX,
 };
 use chinwag_base::{BlobHash, Key, NodeId, OverlayId, WallTime};
 use chinwag_crdt::Verifier;
@@ -152,15 +152,15 @@ impl Record {
     pub fn blob(bytes: impl Into<Arc<[u8]>>, publisher: NodeId, now: WallTime) -> Self {
         let bytes = bytes.into();
         let key = RecordKey::Blob(BlobHash::of(&bytes));
-        let expires = Some(now.plus_ms(RECORD_LIFE_MS_MAX));
-        Record { key, content: Content::Blob(bytes), publisher, expires, ttl_ms: RECORD_LIFE_MS_MAX }
+        let expires = Some(now.plus_ms(RECORD_TTL_MS_MAX));
+        Record { key, content: Content::Blob(bytes), publisher, expires, ttl_ms: RECORD_TTL_MS_MAX }
     }
 
     /// A record for a cell or a change of one. Without live items it is a tombstone; otherwise it expires with the cell.
     pub fn cell(key: Key, cell: Cell, now: WallTime) -> Self {
         let publisher = cell.publisher();
         let expires = cell.expires();
-        let ttl_ms = if cell.is_deleted() { TOMBSTONE_LIFE_MS_MAX } else { ms_until(expires, now) };
+        let ttl_ms = if cell.is_deleted() { TOMBSTONE_TTL_MS_MAX } else { ms_until(expires, now) };
         Record { key: RecordKey::Cell(key), content: Content::Cell(cell), publisher, expires, ttl_ms }
     }
 
@@ -213,7 +213,7 @@ impl Record {
             return Err(RecordError::Expired { since_ms: now.unix_ms() - expires.unix_ms() });
         }
         if self.is_tombstone() {
-            self.ttl_ms = self.ttl_ms.min(TOMBSTONE_LIFE_MS_MAX);
+            self.ttl_ms = self.ttl_ms.min(TOMBSTONE_TTL_MS_MAX);
         }
         if let (RecordKey::Blob(named), Content::Blob(bytes)) = (&self.key, &self.content) {
             let actual = BlobHash::of(bytes);
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(past.validate(NOW), Err(RecordError::Expired { since_ms: 0 }));
         let deleted = put(1, 1, "x").plan(&Edit::Delete, Dot::new(replica(1), 2), Hlc::ZERO, None).unwrap();
         let kept = Record { expires: Some(NOW), ttl_ms: u64::MAX, ..cell(deleted) }.validate(NOW).unwrap();
-        assert_eq!((kept.expires, kept.ttl_ms), (None, TOMBSTONE_LIFE_MS_MAX), "the bound of a tombstone");
+        assert_eq!((kept.expires, kept.ttl_ms), (None, TOMBSTONE_TTL_MS_MAX), "the bound of a tombstone");
     }
 
     #[test]
@@ -376,7 +376,7 @@ mod tests {
             if let Ok(valid) = record.validate(NOW) {
                 prop_assert!(valid.content.len() <= JOINED_CELL_BYTES_MAX);
                 prop_assert!(valid.expires.is_none_or(|expires| expires > NOW));
-                prop_assert!(!valid.is_tombstone() || valid.ttl_ms <= TOMBSTONE_LIFE_MS_MAX);
+                prop_assert!(!valid.is_tombstone() || valid.ttl_ms <= TOMBSTONE_TTL_MS_MAX);
                 if let (RecordKey::Blob(hash), Content::Blob(bytes)) = (&valid.key, &valid.content) {
                     prop_assert_eq!(BlobHash::of(bytes), *hash);
                 }

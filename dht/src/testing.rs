@@ -2,7 +2,7 @@
 
 use crate::cell::{Cell, Edit};
 use crate::record::{Content, Record, RecordKey};
-use chinwag_base::limits::TOMBSTONE_LIFE_MS;
+use chinwag_base::limits::TOMBSTONE_TTL_MS;
 use chinwag_base::{BlobHash, Generation, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime};
 use chinwag_crdt::{Dot, Hlc, Signer};
 use proptest::prelude::*;
@@ -77,7 +77,7 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
     let bytes = proptest::collection::vec(any::<u8>(), 0..64).prop_map(Arc::<[u8]>::from);
     let content = prop_oneof![bytes.prop_map(Content::Blob), any_cell().prop_map(Content::Cell)];
     let end = prop_oneof![
-        3 => (0..TOMBSTONE_LIFE_MS).prop_map(|ms| Some(NOW.plus_ms(ms))),
+        3 => (0..TOMBSTONE_TTL_MS).prop_map(|ms| Some(NOW.plus_ms(ms))),
         1 => any::<u64>().prop_map(|ms| Some(WallTime::from_unix_ms(ms))),
         1 => Just(None),
     ];

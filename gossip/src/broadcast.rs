@@ -28,7 +28,7 @@ use crate::context::Context;
 use crate::message::{fits, frames, parts};
 use crate::state::State;
 use crate::{Message, Path};
-use chinwag_base::limits::{ACK_BYTES_MAX, BRANCHES_AT_FIRST, PUSH_PEERS_MAX, RELAYED_MAX};
+use chinwag_base::limits::{ACK_BYTES_MAX, INITIAL_EAGER_PEERS, PUSH_PEERS_MAX, RELAYED_MAX};
 use chinwag_base::{Lane, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -171,20 +171,20 @@ pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas:
 
 /// Maintaining the tree.
 impl Broadcast {
-    /// Classifies a new connection. The first ones are eager; beyond [`BRANCHES_AT_FIRST`], each has the same chance
+    /// Classifies a new connection. The first ones are eager; beyond [`INITIAL_EAGER_PEERS`], each has the same chance
     /// (reservoir sampling), so that in a full mesh the tree doesn't become a star around the node that all others
     /// joined through.
     pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.disconnected(peer);
         let connected = state.peers().len();
-        if connected > BRANCHES_AT_FIRST {
-            if cx.random(connected) >= BRANCHES_AT_FIRST {
+        if connected > INITIAL_EAGER_PEERS {
+            if cx.random(connected) >= INITIAL_EAGER_PEERS {
                 return;
             }
             // Connections that have proved useful aren't replaced, and none is once the tree has formed.
             let unproved = self.eager.iter().copied().filter(|id| !self.useful.contains_key(id));
             let unproved: Vec<NodeId> = unproved.collect();
-            if !unproved.is_empty() && self.eager.len() >= BRANCHES_AT_FIRST {
+            if !unproved.is_empty() && self.eager.len() >= INITIAL_EAGER_PEERS {
                 self.eager.remove(&unproved[cx.random(unproved.len())]);
             }
         }

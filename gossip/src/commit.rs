@@ -8,7 +8,7 @@ use crate::transfer::Rows;
 use crate::waits::Waits;
 use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, QUICK_LIVES_MAX,
+    BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, UNTHROTTLED_GENERATIONS_MAX,
 };
 use chinwag_base::{Key, Moment, NodeId, Role};
 use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
@@ -20,7 +20,7 @@ use std::time::Duration;
 const GATHER: Duration = Duration::from_millis(1);
 /// Minimum duration of a commit for which this delay is worthwhile.
 const GATHER_WORTH: Duration = Duration::from_millis(4);
-/// How long a process runs before it writes, if its node has more than [`QUICK_LIVES_MAX`] lives.
+/// How long a process runs before it writes, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] lives.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Commits {
         let (queue, pending, refused, expired, at_disk, gathering, waits) = Default::default();
         let node = replica.me().node;
         let lives = replica.clock().replicas().filter(|life| life.node == node).count();
-        let writes_from = if lives < QUICK_LIVES_MAX { now } else { now + STEADY_AFTER };
+        let writes_from = if lives < UNTHROTTLED_GENERATIONS_MAX { now } else { now + STEADY_AFTER };
         Commits { queue, pending, refused, expired, at_disk, next_batch: 1, gathering, waits, writes_from }
     }
 

@@ -1,7 +1,7 @@
 //! Rung 3 of the ladder: finding the cells that differ, with a sketch that is extended until it can be decoded.
 
 use crate::state::State;
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, NAMED_CELLS_MAX};
+use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};
 use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{CellId, Decoder, Replica, Symbol};
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ pub(crate) struct Differing {
 impl Differing {
     pub(crate) fn new(ids: BTreeSet<CellId>, keys: BTreeSet<Key>) -> Self {
         // Each question returns at least one cell.
-        let left_max = (ids.len() + keys.len()).saturating_mul(NAMED_CELLS_MAX);
+        let left_max = (ids.len() + keys.len()).saturating_mul(REQUESTED_CELLS_MAX);
         Differing { ids, keys, left_max }
     }
 
@@ -49,8 +49,8 @@ impl Differing {
     /// answer covers both.
     pub(crate) fn take(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
-            std::iter::from_fn(|| self.ids.pop_first()).take(NAMED_CELLS_MAX).collect();
-        let room = if ids.is_empty() { NAMED_CELLS_MAX } else { 0 };
+            std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
+        let room = if ids.is_empty() { REQUESTED_CELLS_MAX } else { 0 };
         (ids, std::iter::from_fn(|| self.keys.pop_first()).take(room).collect())
     }
 }

@@ -1,7 +1,7 @@
 //! Inputs and outputs of a [`Gossip`](crate::Gossip).
 
 use crate::{Event, Message, Trace, TraceError};
-use chinwag_base::limits::QUICK_LIVES_MAX;
+use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
 use chinwag_base::{Generation, Key, Lane, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
 use std::collections::BTreeSet;
@@ -271,9 +271,9 @@ pub enum WriteError {
     /// This node is a reader: other members would refuse its writes.
     #[error("this node is a reader: its grant does not let it write")]
     ReadOnly,
-    /// This node has written in more than [`QUICK_LIVES_MAX`] process lives, and hasn't run for a minute yet.
+    /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] process lives, and hasn't run for a minute yet.
     #[error(
-        "this node has restarted more than {QUICK_LIVES_MAX} times; it takes writes after running for a minute"
+        "this node has restarted more than {UNTHROTTLED_GENERATIONS_MAX} times; it takes writes after running for a minute"
     )]
     RestartedTooOften,
     /// The disk refused the write.

@@ -6,12 +6,12 @@
 //! room for more, so a clock of any size is processed piece by piece. (Refusing large clocks instead would let one
 //! member stop anti-entropy between all others, by making their clocks large.)
 
-use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX, KNOWN_GAPS_MAX};
+use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX, PEER_CLOCK_GAPS_MAX};
 use chinwag_crdt::Clock;
 
 /// Adds a peer's reported clock `told` to `known`, up to the limits. Returns whether all of it fits.
 ///
-/// Besides the replicas in `ours` there is room for [`CLOCK_REPLICAS_MAX`] replicas and [`KNOWN_GAPS_MAX`] gaps, and
+/// Besides the replicas in `ours` there is room for [`CLOCK_REPLICAS_MAX`] replicas and [`PEER_CLOCK_GAPS_MAX`] gaps, and
 /// for [`CLOCK_GAPS_MAX`] gaps per replica.
 pub(crate) fn note(known: &mut Clock, told: &Clock, ours: &Clock) -> bool {
     let is_strange = |clock: &Clock, replica| clock.last(replica) == 0 && ours.last(replica) == 0;
@@ -38,7 +38,8 @@ pub(crate) fn note(known: &mut Clock, told: &Clock, ours: &Clock) -> bool {
             known.merge_replica(told, replica, CLOCK_GAPS_MAX);
             continue;
         }
-        let free = gaps.get_or_insert_with(|| (ours.gaps() + KNOWN_GAPS_MAX).saturating_sub(known.gaps()));
+        let free =
+            gaps.get_or_insert_with(|| (ours.gaps() + PEER_CLOCK_GAPS_MAX).saturating_sub(known.gaps()));
         let before = known.gaps_of(replica);
         is_whole &= known.merge_replica(told, replica, CLOCK_GAPS_MAX.min(before + *free));
         *free = (*free + before).saturating_sub(known.gaps_of(replica));

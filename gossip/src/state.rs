@@ -7,7 +7,7 @@ use crate::members::Members;
 use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
-use chinwag_base::limits::AHEAD_MAX;
+use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Replica};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ impl State {
     /// Other members have removed or covered our own dots up to `counter`, which we may not have used yet.
     pub(crate) fn claim(&mut self, counter: u64) {
         let last = self.replica.clock().last(self.replica.me());
-        if counter <= last.saturating_add(2 * AHEAD_MAX) {
+        if counter <= last.saturating_add(2 * COUNTER_AHEAD_MAX) {
             self.claimed = self.claimed.max(counter);
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::context::Context;
 use crate::{Message, Refusal};
-use chinwag_base::limits::{CHUNK_BYTES_MAX, NAMED_CELLS_MAX, PROMISE_PIECE_BYTES_MAX};
+use chinwag_base::limits::{CHUNK_BYTES_MAX, REQUESTED_CELLS_MAX, TRANSFER_CONTEXT_PIECE_BYTES_MAX};
 use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{CellId, Place, Promise, Replica, Symbol};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -72,7 +72,7 @@ fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
     // Cells that are requested by name need all floors. If there are many, only a repair is worth sending them.
     let by_name = (repair || !symbols.is_empty()).then(|| replica.promised_by_name());
     let is_cheap =
-        |promise: &Promise| promise.floors.is_empty() || promise.weight() <= PROMISE_PIECE_BYTES_MAX;
+        |promise: &Promise| promise.floors.is_empty() || promise.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX;
     let (promise, symbols) = match by_name {
         Some(promise) if repair || is_cheap(&promise) => (promise, symbols),
         _ => (replica.promised(), Vec::new()),
@@ -107,7 +107,7 @@ fn cells(
     ids: &BTreeSet<CellId>,
     mut keys: BTreeSet<Key>,
 ) -> Result<Message, Refusal> {
-    if ids.len() + keys.len() > NAMED_CELLS_MAX {
+    if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
         return Err(Refusal::MalformedWant);
     }
     if !replica.is_whole() && !ids.is_empty() {

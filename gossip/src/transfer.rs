@@ -18,7 +18,7 @@ use crate::differing::{self, Compared, Differing};
 use crate::peer::Peer;
 use crate::state::State;
 use crate::{Abandoned, Event, Message, Refusal};
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX, PROMISE_CLOCK_BYTES_MAX};
+use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX, TRANSFER_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Dot, Extent, Promise, Read, Replaced, Replica, Row, Slice, Symbol};
 use std::collections::BTreeSet;
@@ -403,7 +403,7 @@ impl Transfer {
     ) -> Result<(), Abandoned> {
         if let Some(earlier) = self.request.as_ref().and_then(|request| request.pieces.as_ref()) {
             let is_repeated = piece.clock.replicas().any(|replica| earlier.last(replica) > 0);
-            if is_repeated || earlier.weight() + piece.clock.weight() > PROMISE_CLOCK_BYTES_MAX {
+            if is_repeated || earlier.weight() + piece.clock.weight() > TRANSFER_CLOCK_BYTES_MAX {
                 cx.refuse(from, Refusal::BogusClock);
                 return Err(Abandoned::Barren);
             }

@@ -4,7 +4,7 @@ use crate::io::DialFailure;
 use crate::message::ProbeResult;
 use crate::priority_map::PriorityMap;
 use crate::view::version::State;
-use chinwag_base::limits::{CASES_MAX, EVIDENCE_PER_CASE_MAX};
+use chinwag_base::limits::{EVIDENCE_MEMBERS_MAX, EVIDENCE_PER_MEMBER_MAX};
 use chinwag_base::{Incarnation, Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -123,7 +123,7 @@ pub(crate) struct EvidenceLog {
 impl EvidenceLog {
     /// Adds evidence about a member. When full, the oldest entry is dropped.
     pub(crate) fn add(&mut self, now: Moment, id: NodeId, evidence: Evidence) {
-        if self.by_member.len() >= CASES_MAX
+        if self.by_member.len() >= EVIDENCE_MEMBERS_MAX
             && !self.by_member.contains_key(&id)
             && let Some((_, stale)) = self.changed.first()
         {
@@ -138,7 +138,7 @@ impl EvidenceLog {
                 return;
             }
         }
-        if entries.len() >= EVIDENCE_PER_CASE_MAX {
+        if entries.len() >= EVIDENCE_PER_MEMBER_MAX {
             entries.pop_front();
         }
         entries.push_back(LoggedEvidence { first: now, last: now, times: 1, evidence });
@@ -164,16 +164,19 @@ mod tests {
     fn the_evidence_log_is_bounded_in_members_and_entries() {
         let id = |n: usize| identity(n, 1).keypair.id();
         let mut log = EvidenceLog::default();
-        for n in 0..=CASES_MAX {
+        for n in 0..=EVIDENCE_MEMBERS_MAX {
             log.add(Moment::from_millis(n as u64), id(n), Evidence::ConnectionLost);
         }
-        assert_eq!((log.by_member.len(), log.of(&id(0)).count(), log.of(&id(1)).count()), (CASES_MAX, 0, 1));
-        for n in 0..=EVIDENCE_PER_CASE_MAX as u64 {
+        assert_eq!(
+            (log.by_member.len(), log.of(&id(0)).count(), log.of(&id(1)).count()),
+            (EVIDENCE_MEMBERS_MAX, 0, 1)
+        );
+        for n in 0..=EVIDENCE_PER_MEMBER_MAX as u64 {
             log.add(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
         }
         let all: Vec<_> = log.of(&id(1)).collect();
         let first = &all[0].evidence;
-        assert_eq!((all.len(), first), (EVIDENCE_PER_CASE_MAX, &Evidence::Alive(Incarnation::new(1))));
+        assert_eq!((all.len(), first), (EVIDENCE_PER_MEMBER_MAX, &Evidence::Alive(Incarnation::new(1))));
     }
 
     #[test]

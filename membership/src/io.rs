@@ -4,7 +4,7 @@ use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
 use crate::view::snapshots::StoredMembers;
-use chinwag_base::{Address, Lane, NodeId, Notice, RequestId, Tags, WallTime};
+use chinwag_base::{AccessChange, Address, Lane, NodeId, RequestId, Tags, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +91,7 @@ pub enum Input {
     /// The wall clock, about once a second: the membership of a guest ends by it.
     Wall(WallTime),
     /// Access changes that were signed on this node, or that a peer showed when it refused us.
-    Notices(Vec<Arc<Notice>>),
+    Notices(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
         /// Its serial number.
@@ -100,7 +100,7 @@ pub enum Input {
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
     Leaving(bool),
     /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
-    Leave(Arc<Notice>),
+    Leave(Arc<AccessChange>),
     /// Announces a shutdown, because the process ends. The node stays a member.
     Stop,
 }
@@ -192,7 +192,7 @@ pub enum Output {
         members: Arc<StoredMembers>,
     },
     /// These access changes are new. The access list has changed, and with it the peers that may connect.
-    AccessChanged(Vec<Arc<Notice>>),
+    AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
     Reply {
         /// The request id.

@@ -24,7 +24,9 @@ use crate::view::record::Record;
 use crate::view::snapshots::{Snapshots, StoredMembers};
 use crate::view::version::{State, Version};
 use crate::view::{View, merge};
-use chinwag_base::{Core, Digest, Eviction, Grant, Lane, Moment, NodeId, Notice, Role, Roll, WallTime};
+use chinwag_base::{
+    AccessChange, AccessList, Core, Digest, Grant, Lane, Moment, NodeId, Removal, Role, WallTime,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -494,7 +496,7 @@ impl Membership {
     }
 
     /// Merges a peer's access changes. Its own leave first waits for the disk.
-    fn on_access_changes(&mut self, from: NodeId, changes: Vec<Arc<Notice>>) {
+    fn on_access_changes(&mut self, from: NodeId, changes: Vec<Arc<AccessChange>>) {
         let (mut own, others): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|change| change.is_leave() && change.node() == from);
         self.access_sync.merge(&mut self.cx, &mut self.view, from, others);
@@ -637,7 +639,7 @@ impl Membership {
 /// Queries about access and leaving.
 impl Membership {
     /// The access list: evictions, leaves, and grants issued after a member joined.
-    pub fn roll(&self) -> &Roll {
+    pub fn roll(&self) -> &AccessList {
         self.view.access().list()
     }
 
@@ -662,7 +664,7 @@ impl Membership {
     }
 
     /// The eviction or the leave of this node, if it is removed.
-    pub fn eviction(&self) -> Option<&Eviction> {
+    pub fn eviction(&self) -> Option<&Removal> {
         self.view.access().own_eviction()
     }
 
@@ -673,7 +675,7 @@ impl Membership {
 
     /// Signs this node's leave. It has no effect until it is passed to [`Input::Leave`], or to [`Input::Notices`] to
     /// leave without a peer's confirmation.
-    pub fn sign_leave(&self, at: WallTime) -> Arc<Notice> {
+    pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         self.local.sign_leave(at)
     }
 }

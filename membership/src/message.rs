@@ -7,9 +7,9 @@
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
 use chinwag_base::limits::{
-    NOTICES_PER_FRAME_MAX, PROBE_FRAME_BYTES_MAX, UNHEARD_MAX, UPDATES_PER_FRAME_MAX,
+    ACCESS_CHANGES_PER_FRAME_MAX, PROBE_FRAME_BYTES_MAX, REACH_SILENT_MAX, UPDATES_PER_FRAME_MAX,
 };
-use chinwag_base::{Digest, Generation, Incarnation, NodeId, Notice};
+use chinwag_base::{AccessChange, Digest, Generation, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub enum Message {
     /// One member's report on a reach query, on its way back to the origin. Bulk lane.
     ReachReply(ReachReply),
     /// Access changes. Gossip lane while they are new, bulk lane to a newly connected peer.
-    Notices(Vec<Arc<Notice>>),
+    Notices(Vec<Arc<AccessChange>>),
     /// A hole-punch request: asks a member to dial the sender. Probe lane.
     HolePunch(HolePunch),
     /// The [`Message::View`] frames before this one had all members. Bulk lane.
@@ -393,9 +393,9 @@ impl Message {
             | Message::Leaving { .. }
             | Message::LeavingAck { .. }
             | Message::HolePunch(_) => true,
-            Message::ReachReply(answer) => answer.report.unreachable.len() <= UNHEARD_MAX,
+            Message::ReachReply(answer) => answer.report.unreachable.len() <= REACH_SILENT_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
-            Message::Notices(notices) => notices.len() <= NOTICES_PER_FRAME_MAX,
+            Message::Notices(notices) => notices.len() <= ACCESS_CHANGES_PER_FRAME_MAX,
             Message::Summary(s) => s.bits <= PARTS_BITS_MAX && s.parts.len() == 1 << s.bits,
             Message::Parts(p) => {
                 p.bits <= PARTS_BITS_MAX

@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use chinwag_base::{Address, Grant, Lane, Moment, NodeId, Notice, RequestId, WallTime};
+use chinwag_base::{AccessChange, Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DisconnectCause, StoredMembers};
@@ -212,7 +212,7 @@ pub enum Output {
         members: Arc<StoredMembers>,
     },
     /// These access changes are new. The access list has changed, and with it the peers that may connect.
-    AccessChanged(Vec<Arc<Notice>>),
+    AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
     Reply {
         /// The request id.

@@ -317,7 +317,7 @@ impl Node {
         let frame = wire::decode(lane, bytes).map_err(FrameError::from);
         let checked = frame.and_then(|frame| match &frame {
             frame if !frame.is_allowed_on(lane) => Err(FrameError::Lane),
-            frame if !frame.is_genuine(&self.verifier, self.overlay) => Err(FrameError::Signature),
+            frame if !frame.verify(&self.verifier, self.overlay) => Err(FrameError::Signature),
             _ => Ok(frame),
         });
         match checked {

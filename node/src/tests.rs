@@ -141,7 +141,10 @@ impl World {
             return self.connect(from, to);
         }
         if let Some(removal) = self.node(to).membership().roll().grant(&self.grants[&from]).err().cloned() {
-            self.input(from, Membership::Notices(vec![Arc::new(chinwag_base::Notice::Eviction(removal))]));
+            self.input(
+                from,
+                Membership::Notices(vec![Arc::new(chinwag_base::AccessChange::Removal(removal))]),
+            );
         }
     }
 

@@ -53,7 +53,7 @@ pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: Over
         && may_be_signed(bytes)
         && let Ok(frame) = decode(lane, bytes)
     {
-        frame.is_genuine(verifier, overlay);
+        frame.verify(verifier, overlay);
     }
 }
 
@@ -96,7 +96,7 @@ impl Frame {
     }
 
     /// Whether the authors of all entries and records in the frame have signed them for this overlay.
-    pub fn is_genuine(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
+    pub fn verify(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match self {
             Frame::Gossip(message) => message.bundles().iter().all(|bundle| verifier.verify(bundle, overlay)),
             Frame::Dht(message) => message.record().is_none_or(|record| record.verify(verifier, overlay)),

@@ -1,9 +1,9 @@
 //! A node is a member until a signed removal: `leave`, `evict`, and the file that keeps both.
 
 use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
-use chinwag_api::{MemberState, Removal};
+use chinwag_api::{MemberState, RemovalReason};
 
-async fn is_removed(name: &str, removal: Removal, at: &Daemon) {
+async fn is_removed(name: &str, removal: RemovalReason, at: &Daemon) {
     eventually("it is a former member", async || {
         let all = at.client.all_members().await.unwrap();
         let is_former = all.former.iter().any(|former| former.name == name && former.removal == removal);
@@ -32,7 +32,7 @@ async fn a_replaced_laptop_hands_over_its_files_and_returns_only_with_a_new_key(
     let output = ground.type_in("-n old leave").await.exits(0).says("This is the last admin");
     assert!(output.out.starts_with("✓ old has left and ended after "), "{output:?}");
     assert_eq!(old.ended().await.code(), Some(0));
-    is_removed("old", Removal::Left, &new).await;
+    is_removed("old", RemovalReason::Left, &new).await;
     assert_eq!(new.get("k").await, Ok(register("v")));
     ground.type_in(&format!("-n new dht cat {} -O copy", hash.trim())).await.exits(0);
     assert!(std::fs::read(ground.path().join("copy")).unwrap() == photos);
@@ -77,8 +77,8 @@ async fn a_container_leaves_on_term_and_stays_a_member_if_it_cannot_hand_over() 
     agree(&[&ada, &one, &two]).await;
     one.write(vec![set("last", "words")]).await.unwrap();
     shut_down(&mut one).await;
-    is_removed("one", Removal::Left, &two).await;
-    is_removed("one", Removal::Left, &ada).await;
+    is_removed("one", RemovalReason::Left, &two).await;
+    is_removed("one", RemovalReason::Left, &ada).await;
     agree(&[&ada, &two]).await;
     assert_eq!(ada.get("last").await, Ok(register("words")));
 
@@ -101,7 +101,7 @@ async fn a_member_that_is_shut_down_can_be_evicted_and_stays_out_after_a_lost_st
     ada.kill_9();
     std::fs::remove_file(ground.data("ada").join("store.redb")).unwrap();
     ada.start_again().await;
-    is_removed("thief", Removal::Evicted, &ada).await;
+    is_removed("thief", RemovalReason::Evicted, &ada).await;
     ada.write(vec![set("password", "new")]).await.unwrap();
     thief.start_again().await;
     eventually("the thief is refused", async || so(!thief.told("member.evicted").is_empty(), || thief.log()))
@@ -129,7 +129,7 @@ async fn members_that_are_offline_for_long_are_evicted_together() {
     ground.type_in("-n ada evict --offline-for 0s --dry-run").await.exits(0).says("cleo has been offline");
     assert!(ada.sees("cleo").await.is_some());
     assert_eq!(ground.type_in("-n ada evict --offline-for 0s --yes").await.exits(0).out, "✓ cleo evicted\n");
-    is_removed("cleo", Removal::Evicted, &bob).await;
+    is_removed("cleo", RemovalReason::Evicted, &bob).await;
     assert!(ada.sees("bob").await.is_some());
 }
 

@@ -3,7 +3,7 @@
 use crate::support::{Ground, PATIENCE, add, eventually, incr, set, so};
 use chinwag_api::event::Position;
 use chinwag_api::{AppliedOp, CellsQuery, Change, Content, Count, WatchItem};
-use chinwag_base::limits::LOOK_VALUES_MAX;
+use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -399,7 +399,7 @@ async fn metrics_are_what_prometheus_reads() {
 async fn a_page_that_takes_several_turns_has_each_key_once() {
     let ground = Ground::new();
     let alpha = ground.start("alpha").await;
-    let elements: Vec<String> = (0..LOOK_VALUES_MAX / 2).map(|n| n.to_string()).collect();
+    let elements: Vec<String> = (0..QUERY_STEP_VALUES_MAX / 2).map(|n| n.to_string()).collect();
     let elements: Vec<&str> = elements.iter().map(String::as_str).collect();
     for key in ["a", "b", "c", "d", "e"] {
         alpha.write(vec![add(key, &elements)]).await.unwrap();

@@ -9,17 +9,17 @@
 //! is evicted like this, and its subject isn't either.
 //!
 //! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't
-//! evict the admins above it or beside it. `verify/model/src/roll.rs` checks this rule for every small set of notices.
+//! evict the admins above it or beside it. `verify/model/src/list.rs` checks this rule for every small set of notices.
 //!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
 use super::grant::{Grant, GrantError};
-use super::removal::Eviction;
+use super::removal::Removal;
 use super::role::Role;
 use crate::codec;
 use crate::digest::Digest;
 use crate::identity::{NodeId, OverlayId};
-use crate::limits::{LEAVES_MAX, MEMBERS_MAX, ROLL_NOTICES_MAX};
+use crate::limits::{ACCESS_CHANGES_MAX, LEAVES_MAX, MEMBERS_MAX};
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -28,25 +28,25 @@ use std::sync::Arc;
 
 /// A signed statement about a member, for all members.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Notice {
+pub enum AccessChange {
     /// The member is evicted, or has left.
-    Eviction(Eviction),
+    Removal(Removal),
     /// The member has this grant beside the one that it shows.
     Grant(Grant),
 }
 
-impl Notice {
+impl AccessChange {
     /// The member that it is about.
     pub fn node(&self) -> NodeId {
         match self {
-            Notice::Eviction(eviction) => eviction.node(),
-            Notice::Grant(grant) => grant.node(),
+            AccessChange::Removal(eviction) => eviction.node(),
+            AccessChange::Grant(grant) => grant.node(),
         }
     }
 
     /// Whether this is a member's own leave.
     pub fn is_leave(&self) -> bool {
-        matches!(self, Notice::Eviction(eviction) if eviction.is_leave())
+        matches!(self, AccessChange::Removal(eviction) if eviction.is_leave())
     }
 
     /// Verifies that its signer may sign it in `overlay`.
@@ -55,32 +55,34 @@ impl Notice {
     /// The first [`GrantError`] that applies.
     pub fn verify(&self, overlay: OverlayId) -> Result<(), GrantError> {
         match self {
-            Notice::Eviction(eviction) => eviction.verify(overlay),
-            Notice::Grant(grant) => grant.verify(overlay, grant.node()).map(|_| ()),
+            AccessChange::Removal(eviction) => eviction.verify(overlay),
+            AccessChange::Grant(grant) => grant.verify(overlay, grant.node()).map(|_| ()),
         }
     }
 
     /// Upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
         1 + match self {
-            Notice::Eviction(eviction) => eviction.weight(),
-            Notice::Grant(grant) => grant.weight(),
+            AccessChange::Removal(eviction) => eviction.weight(),
+            AccessChange::Grant(grant) => grant.weight(),
         }
     }
 
     /// The order in which the roll keeps notices if there are too many: by the rank of the signer, and evictions before grants.
     /// So a hostile admin can't crowd out what those above it have signed.
-    pub fn place(&self) -> Place {
+    pub fn priority(&self) -> Priority {
         let (rank, is_grant) = match self {
-            Notice::Eviction(eviction) => (eviction.admins().count(), false),
-            Notice::Grant(grant) => (grant.admins().filter(|admin| *admin != grant.node()).count(), true),
+            AccessChange::Removal(eviction) => (eviction.admins().count(), false),
+            AccessChange::Grant(grant) => {
+                (grant.admins().filter(|admin| *admin != grant.node()).count(), true)
+            }
         };
         (rank, is_grant, Digest::of("chinwag notice", &codec::encode(self)))
     }
 }
 
 /// The rank of a notice's signer, whether it is a grant, and its digest.
-pub type Place = (usize, bool, Digest);
+pub type Priority = (usize, bool, Digest);
 
 /// The evicted nodes, each with the rank of the highest admin that has evicted it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,24 +129,24 @@ impl<N: Ord + Copy> Evicted<N> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exclusion<'a> {
     /// It has left, or it or an admin behind its grants is evicted.
-    Removed(&'a Eviction),
+    Removed(&'a Removal),
     /// It was a guest; this grant ended last. Only the local clock says so, so this is never stored or sent.
     Ended(&'a Grant),
 }
 
 /// The notices of an overlay, and what they mean.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Roll {
-    notices: BTreeMap<Place, Arc<Notice>>,
+pub struct AccessList {
+    changes: BTreeMap<Priority, Arc<AccessChange>>,
     evicted: Evicted<NodeId>,
-    /// The grants among `notices`, by subject.
-    grants_of: BTreeMap<NodeId, Vec<Arc<Notice>>>,
+    /// The grants among `changes`, by subject.
+    grants_of: BTreeMap<NodeId, Vec<Arc<AccessChange>>>,
     /// One leave per node. They have their own bound, so that they never displace an eviction.
-    leaves: BTreeMap<NodeId, (Place, Arc<Notice>)>,
+    leaves: BTreeMap<NodeId, (Priority, Arc<AccessChange>)>,
 }
 
-impl Roll {
-    /// Adds notices, and returns those that are new. The roll holds at most [`LEAVES_MAX`] leaves and [`ROLL_NOTICES_MAX`]
+impl AccessList {
+    /// Adds notices, and returns those that are new. The roll holds at most [`LEAVES_MAX`] leaves and [`ACCESS_CHANGES_MAX`]
     /// other notices.
     ///
     /// # Errors
@@ -152,124 +154,132 @@ impl Roll {
     pub fn merge(
         &mut self,
         overlay: OverlayId,
-        notices: impl IntoIterator<Item = Arc<Notice>>,
-    ) -> Result<Vec<Arc<Notice>>, GrantError> {
-        let mut new: BTreeMap<Place, Arc<Notice>> =
-            notices.into_iter().map(|notice| (notice.place(), notice)).collect();
-        new.retain(|place, notice| self.is_new(place, notice));
-        new.values().try_for_each(|notice| notice.verify(overlay))?;
+        changes: impl IntoIterator<Item = Arc<AccessChange>>,
+    ) -> Result<Vec<Arc<AccessChange>>, GrantError> {
+        let mut new: BTreeMap<Priority, Arc<AccessChange>> =
+            changes.into_iter().map(|change| (change.priority(), change)).collect();
+        new.retain(|priority, change| self.is_new(priority, change));
+        new.values().try_for_each(|change| change.verify(overlay))?;
         Ok(self.add(new))
     }
 
     /// The roll of these notices, which were stored on disk. Those that aren't valid in `overlay` are left out.
-    pub fn recovered(overlay: OverlayId, notices: &[Arc<Notice>]) -> Self {
-        let valid = notices.iter().filter(|notice| notice.verify(overlay).is_ok());
-        let mut roll = Roll::default();
-        roll.add(valid.map(|notice| (notice.place(), notice.clone())).collect());
-        roll
+    pub fn recovered(overlay: OverlayId, changes: &[Arc<AccessChange>]) -> Self {
+        let valid = changes.iter().filter(|change| change.verify(overlay).is_ok());
+        let mut list = AccessList::default();
+        list.add(valid.map(|change| (change.priority(), change.clone())).collect());
+        list
     }
 
     /// Of two leaves of one node, all members keep the one with the first place.
-    fn is_new(&self, place: &Place, notice: &Notice) -> bool {
-        if notice.is_leave() {
-            self.leaves.get(&notice.node()).is_none_or(|(known, _)| place < known)
+    fn is_new(&self, priority: &Priority, change: &AccessChange) -> bool {
+        if change.is_leave() {
+            self.leaves.get(&change.node()).is_none_or(|(known, _)| priority < known)
         } else {
-            !self.notices.contains_key(place)
+            !self.changes.contains_key(priority)
         }
     }
 
-    fn add(&mut self, new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
-        let (leaves, others) = new.into_iter().partition(|(_, notice)| notice.is_leave());
+    fn add(&mut self, new: BTreeMap<Priority, Arc<AccessChange>>) -> Vec<Arc<AccessChange>> {
+        let (leaves, others) = new.into_iter().partition(|(_, change)| change.is_leave());
         [self.add_signed_by_admins(others), self.add_leaves(leaves)].concat()
     }
 
-    fn add_leaves(&mut self, mut new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
-        for (place, leave) in &new {
-            if self.is_new(place, leave) {
-                self.leaves.insert(leave.node(), (*place, leave.clone()));
+    fn add_leaves(&mut self, mut new: BTreeMap<Priority, Arc<AccessChange>>) -> Vec<Arc<AccessChange>> {
+        for (priority, leave) in &new {
+            if self.is_new(priority, leave) {
+                self.leaves.insert(leave.node(), (*priority, leave.clone()));
             }
         }
         while self.leaves.len() > LEAVES_MAX
-            && let Some((.., last)) =
-                self.leaves.iter().map(|(node, (place, leave))| (self.is_void(leave), *place, *node)).max()
+            && let Some((.., last)) = self
+                .leaves
+                .iter()
+                .map(|(node, (priority, leave))| (self.is_void(leave), *priority, *node))
+                .max()
         {
             self.leaves.remove(&last);
         }
-        new.retain(|place, leave| self.leaves.get(&leave.node()).is_some_and(|(kept, _)| kept == place));
+        new.retain(|priority, leave| {
+            self.leaves.get(&leave.node()).is_some_and(|(kept, _)| kept == priority)
+        });
         new.into_values().collect()
     }
 
-    fn add_signed_by_admins(&mut self, mut new: BTreeMap<Place, Arc<Notice>>) -> Vec<Arc<Notice>> {
+    fn add_signed_by_admins(
+        &mut self,
+        mut new: BTreeMap<Priority, Arc<AccessChange>>,
+    ) -> Vec<Arc<AccessChange>> {
         if new.is_empty() {
             return Vec::new();
         }
-        self.notices.extend(new.iter().map(|(place, notice)| (*place, notice.clone())));
-        while self.notices.len() > ROLL_NOTICES_MAX
-            && let Some((last, _)) = self.notices.pop_last()
+        self.changes.extend(new.iter().map(|(priority, change)| (*priority, change.clone())));
+        while self.changes.len() > ACCESS_CHANGES_MAX
+            && let Some((last, _)) = self.changes.pop_last()
         {
             new.remove(&last);
         }
         let evictions = self.evictions().map(|eviction| (eviction.admins().collect(), eviction.node()));
         self.evicted = Evicted::read(evictions);
         self.grants_of.clear();
-        for grant in self.notices.values().filter(|notice| matches!(***notice, Notice::Grant(_))) {
+        for grant in self.changes.values().filter(|change| matches!(***change, AccessChange::Grant(_))) {
             self.grants_of.entry(grant.node()).or_default().push(grant.clone());
         }
         grants_first(new.values()).cloned().collect()
     }
 
     /// All notices, in the order in which they are sent.
-    pub fn notices(&self) -> impl Iterator<Item = &Arc<Notice>> {
-        grants_first(self.notices.values()).chain(self.leaves.values().map(|(_, leave)| leave))
+    pub fn changes(&self) -> impl Iterator<Item = &Arc<AccessChange>> {
+        grants_first(self.changes.values()).chain(self.leaves.values().map(|(_, leave)| leave))
     }
 
     /// Whether the removal of every possible member would still fit. No new member is invited otherwise.
     pub fn has_capacity(&self) -> bool {
         // An evicted admin's notices and invented members must not end all invites.
-        let notices = self.notices.values().filter(|notice| !self.is_void(notice)).count();
+        let changes = self.changes.values().filter(|change| !self.is_void(change)).count();
         let leaves = self.leaves.values().filter(|(_, leave)| !self.is_void(leave)).count();
-        notices + MEMBERS_MAX < ROLL_NOTICES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
+        changes + MEMBERS_MAX < ACCESS_CHANGES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
     }
 
     /// Whether an admin behind a notice is evicted.
-    fn is_void(&self, notice: &Notice) -> bool {
-        let admins: Vec<NodeId> = match notice {
-            Notice::Eviction(eviction) => eviction.admins().collect(),
-            Notice::Grant(grant) => grant.admins().collect(),
+    fn is_void(&self, change: &AccessChange) -> bool {
+        let admins: Vec<NodeId> = match change {
+            AccessChange::Removal(eviction) => eviction.admins().collect(),
+            AccessChange::Grant(grant) => grant.admins().collect(),
         };
         self.evicted.breaks(&admins)
     }
 
     /// The leave of a node.
-    pub fn leave(&self, node: &NodeId) -> Option<&Eviction> {
+    pub fn leave(&self, node: &NodeId) -> Option<&Removal> {
         match &*self.leaves.get(node)?.1 {
-            Notice::Eviction(leave) => Some(leave),
-            Notice::Grant(_) => None,
+            AccessChange::Removal(leave) => Some(leave),
+            AccessChange::Grant(_) => None,
         }
     }
 
     /// The eviction of a node, or else its leave.
-    pub fn removal(&self, node: &NodeId) -> Option<&Eviction> {
+    pub fn removal(&self, node: &NodeId) -> Option<&Removal> {
         self.eviction(node).or_else(|| self.leave(node))
     }
 
-    /// The [`Roll::removal`] of each node that has one.
-    pub fn removals(&self) -> impl Iterator<Item = &Eviction> {
+    /// The [`AccessList::removal`] of each node that has one.
+    pub fn removals(&self) -> impl Iterator<Item = &Removal> {
         let only_left = self.leaves.keys().filter(|node| self.evicted.by(node).is_none());
         self.evicted().chain(only_left.filter_map(|node| self.leave(node)))
     }
 
-    fn evictions(&self) -> impl Iterator<Item = &Eviction> {
-        self.notices.values().filter_map(|notice| match &**notice {
-            Notice::Eviction(eviction) => Some(eviction),
-            Notice::Grant(_) => None,
+    fn evictions(&self) -> impl Iterator<Item = &Removal> {
+        self.changes.values().filter_map(|change| match &**change {
+            AccessChange::Removal(eviction) => Some(eviction),
+            AccessChange::Grant(_) => None,
         })
     }
 
     /// The digest of the notices.
     pub fn digest(&self) -> Digest {
-        let places = self.notices.keys().chain(self.leaves.values().map(|(place, _)| place));
-        places.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
+        let priorities = self.changes.keys().chain(self.leaves.values().map(|(priority, _)| priority));
+        priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
     }
 
     fn counts(&self, grant: &Grant) -> bool {
@@ -278,52 +288,54 @@ impl Roll {
     }
 
     /// Whether no removal voids this grant, or another one of its subject in the roll. A guest's end is ignored.
-    pub fn admits(&self, shown: &Grant) -> bool {
-        self.grants(shown).next().is_some()
+    pub fn admits(&self, presented: &Grant) -> bool {
+        self.grants(presented).next().is_some()
     }
 
-    /// The grant that gives the subject of `shown` its rights at `now`: of its grants that are valid then, the one with the highest
-    /// role, and then the latest end. Every decision about a node's role is made here. `shown` must have been verified.
+    /// The grant that gives the subject of `presented` its rights at `now`: of its grants that are valid then, the one with the highest
+    /// role, and then the latest end. Every decision about a node's role is made here. `presented` must have been verified.
     ///
     /// # Errors
     /// Why the node is no member at `now`.
-    pub fn rights<'a>(&'a self, shown: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
+    pub fn rights<'a>(&'a self, presented: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
         if let Some(grant) =
-            self.grants(shown).filter(|grant| end(grant) > now).max_by_key(|grant| worth(grant))
+            self.grants(presented).filter(|grant| end(grant) > now).max_by_key(|grant| precedence(grant))
         {
             return Ok(grant);
         }
-        Err(match self.grants(shown).max_by_key(|grant| (end(grant), grant.role())) {
+        Err(match self.grants(presented).max_by_key(|grant| (end(grant), grant.role())) {
             Some(last) => Exclusion::Ended(last),
-            None => Exclusion::Removed(self.removal_behind(shown)),
+            None => Exclusion::Removed(self.removal_behind(presented)),
         })
     }
 
-    /// The best grant of the subject of `shown`, whether it has ended or not. For a node's present role, see [`Roll::rights`].
+    /// The best grant of the subject of `presented`, whether it has ended or not. For a node's present role, see [`AccessList::rights`].
     ///
     /// # Errors
     /// The eviction or leave that voids them, if none counts.
-    pub fn grant<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, &'a Eviction> {
-        self.grants(shown).max_by_key(|grant| worth(grant)).ok_or_else(|| self.removal_behind(shown))
+    pub fn grant<'a>(&'a self, presented: &'a Grant) -> Result<&'a Grant, &'a Removal> {
+        self.grants(presented)
+            .max_by_key(|grant| precedence(grant))
+            .ok_or_else(|| self.removal_behind(presented))
     }
 
-    /// The grants of the subject of `shown` that no removal voids, whether they have ended or not. `shown` comes last, so
+    /// The grants of the subject of `presented` that no removal voids, whether they have ended or not. `presented` comes last, so
     /// `max_by_key` prefers it to an equally good one.
-    pub fn grants<'a>(&'a self, shown: &'a Grant) -> impl Iterator<Item = &'a Grant> {
-        self.listed_grants(&shown.node()).chain([shown]).filter(|grant| self.counts(grant))
+    pub fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
+        self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.counts(grant))
     }
 
     /// The grants of a node that are in the roll, also void ones.
     fn listed_grants<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Grant> + use<'a> {
-        self.grants_of.get(node).into_iter().flatten().filter_map(|notice| match &**notice {
-            Notice::Grant(grant) => Some(grant),
-            Notice::Eviction(_) => None,
+        self.grants_of.get(node).into_iter().flatten().filter_map(|change| match &**change {
+            AccessChange::Grant(grant) => Some(grant),
+            AccessChange::Removal(_) => None,
         })
     }
 
-    /// Whether the rights of the subject of `shown` can change with time.
-    pub fn depends_on_time(&self, shown: &Grant) -> bool {
-        self.listed_grants(&shown.node()).chain([shown]).any(|grant| grant.until().is_some())
+    /// Whether the rights of the subject of `presented` can change with time.
+    pub fn depends_on_time(&self, presented: &Grant) -> bool {
+        self.listed_grants(&presented.node()).chain([presented]).any(|grant| grant.until().is_some())
     }
 
     /// The nodes that have, or had, a grant to write in the roll. Their writes stay valid when that grant ends or is voided.
@@ -335,19 +347,19 @@ impl Roll {
     }
 
     /// The removal that voids a grant that doesn't count.
-    fn removal_behind(&self, void: &Grant) -> &Eviction {
+    fn removal_behind(&self, void: &Grant) -> &Removal {
         let eviction = || void.admins().chain([void.node()]).find_map(|node| self.eviction(&node));
         self.leave(&void.node()).or_else(eviction).expect("a removal, because the grant doesn't count")
     }
 
     /// One eviction of each evicted node.
-    pub fn evicted(&self) -> impl Iterator<Item = &Eviction> {
+    pub fn evicted(&self) -> impl Iterator<Item = &Removal> {
         self.evicted.0.keys().filter_map(|node| self.eviction(node))
     }
 
     /// The eviction of a node. It counts unless the node is an admin of the signer's rank or above.
-    pub fn eviction(&self, node: &NodeId) -> Option<&Eviction> {
-        let is_of = |eviction: &&Eviction| {
+    pub fn eviction(&self, node: &NodeId) -> Option<&Removal> {
+        let is_of = |eviction: &&Removal| {
             let admins: Vec<NodeId> = eviction.admins().collect();
             eviction.node() == *node && !self.evicted.breaks(&admins)
         };
@@ -360,16 +372,16 @@ fn end(grant: &Grant) -> WallTime {
 }
 
 /// Orders grants by role, then by end, then by the rank of their signer.
-fn worth(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
+fn precedence(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
     (grant.role(), end(grant), Reverse(grant.admins().count()))
 }
 
 /// A member whose inviter is evicted has a new grant, which must arrive first.
 fn grants_first<'a>(
-    notices: impl Iterator<Item = &'a Arc<Notice>> + Clone,
-) -> impl Iterator<Item = &'a Arc<Notice>> {
-    let is_grant = |notice: &&Arc<Notice>| matches!(***notice, Notice::Grant(_));
-    notices.clone().filter(is_grant).chain(notices.filter(move |notice| !is_grant(notice)))
+    changes: impl Iterator<Item = &'a Arc<AccessChange>> + Clone,
+) -> impl Iterator<Item = &'a Arc<AccessChange>> {
+    let is_grant = |change: &&Arc<AccessChange>| matches!(***change, AccessChange::Grant(_));
+    changes.clone().filter(is_grant).chain(changes.filter(move |change| !is_grant(change)))
 }
 
 #[cfg(test)]
@@ -404,60 +416,60 @@ mod tests {
         Grant::by_admin(&key(by), own, key(node).id(), role, None).unwrap()
     }
 
-    fn evict(by: u8, own: &Grant, node: u8) -> Arc<Notice> {
-        Arc::new(Notice::Eviction(
-            Eviction::by_admin(&key(by), own.clone(), key(node).id(), name(), NOW).unwrap(),
+    fn evict(by: u8, own: &Grant, node: u8) -> Arc<AccessChange> {
+        Arc::new(AccessChange::Removal(
+            Removal::by_admin(&key(by), own.clone(), key(node).id(), name(), NOW).unwrap(),
         ))
     }
 
-    fn roll(notices: &[&Arc<Notice>]) -> Roll {
-        let mut roll = Roll::default();
-        for notice in notices {
-            assert_eq!(roll.merge(overlay(), [(*notice).clone()]), Ok(vec![(*notice).clone()]));
-            assert_eq!(roll.merge(overlay(), [(*notice).clone()]), Ok(Vec::new()));
+    fn list(changes: &[&Arc<AccessChange>]) -> AccessList {
+        let mut list = AccessList::default();
+        for change in changes {
+            assert_eq!(list.merge(overlay(), [(*change).clone()]), Ok(vec![(*change).clone()]));
+            assert_eq!(list.merge(overlay(), [(*change).clone()]), Ok(Vec::new()));
         }
-        roll
+        list
     }
 
-    fn leave(node: u8, own: &Grant, at: WallTime) -> Arc<Notice> {
-        Arc::new(Notice::Eviction(Eviction::leave(&key(node), own.clone(), name(), at)))
+    fn leave(node: u8, own: &Grant, at: WallTime) -> Arc<AccessChange> {
+        Arc::new(AccessChange::Removal(Removal::leave(&key(node), own.clone(), name(), at)))
     }
 
     #[test]
     fn a_leave_removes_only_its_signer_and_no_later_grant_undoes_it() {
         let beta = grant(1, &founder(), 2, Role::Admin);
         let gamma = grant(2, &beta, 3, Role::Reader);
-        let later = Arc::new(Notice::Grant(Grant::by_root(&key(0), key(2).id(), Role::Admin)));
-        let after = roll(&[&evict(2, &beta, 4), &leave(2, &beta, NOW), &later]);
+        let later = Arc::new(AccessChange::Grant(Grant::by_root(&key(0), key(2).id(), Role::Admin)));
+        let after = list(&[&evict(2, &beta, 4), &leave(2, &beta, NOW), &later]);
         assert!(!after.admits(&beta) && after.admits(&gamma) && after.eviction(&key(4).id()).is_some());
-        assert!(!roll(&[&leave(3, &gamma, NOW)]).admits(&gamma), "a reader may leave too");
+        assert!(!list(&[&leave(3, &gamma, NOW)]).admits(&gamma), "a reader may leave too");
     }
 
     #[test]
     fn all_members_keep_the_same_one_of_two_leaves_of_a_node() {
         let leaves = [leave(1, &founder(), NOW), leave(1, &founder(), NOW.plus_ms(1))];
         let merged = |order: [usize; 2]| {
-            let mut roll = Roll::default();
-            order.into_iter().for_each(|n| drop(roll.merge(overlay(), [leaves[n].clone()]).unwrap()));
-            roll
+            let mut list = AccessList::default();
+            order.into_iter().for_each(|n| drop(list.merge(overlay(), [leaves[n].clone()]).unwrap()));
+            list
         };
         assert_eq!(merged([0, 1]), merged([1, 0]));
-        assert_eq!(merged([0, 1]).notices().count(), 1);
+        assert_eq!(merged([0, 1]).changes().count(), 1);
     }
 
     #[test]
     fn leaves_have_their_own_bound_and_displace_no_eviction() {
-        let mut full = roll(&[&evict(1, &founder(), 2)]);
+        let mut full = list(&[&evict(1, &founder(), 2)]);
         // Signatures were verified before `add`, so one leave can stand for many.
         let one = leave(1, &founder(), NOW);
         let node = |n: usize| NodeId::from_bytes(std::array::from_fn(|i| (n >> (8 * (i % 4))) as u8));
-        full.leaves.extend((0..LEAVES_MAX).map(|n| (node(n), (one.place(), one.clone()))));
+        full.leaves.extend((0..LEAVES_MAX).map(|n| (node(n), (one.priority(), one.clone()))));
         let beta = grant(1, &founder(), 3, Role::Member);
         full.merge(overlay(), [leave(3, &beta, NOW)]).unwrap();
-        assert_eq!(full.notices().count(), LEAVES_MAX + 1);
+        assert_eq!(full.changes().count(), LEAVES_MAX + 1);
         assert!(full.eviction(&key(2).id()).is_some() && !full.has_capacity());
-        let by_root = Eviction::by_root(&key(0), key(1).id(), name(), NOW);
-        full.merge(overlay(), [Arc::new(Notice::Eviction(by_root))]).unwrap();
+        let by_root = Removal::by_root(&key(0), key(1).id(), name(), NOW);
+        full.merge(overlay(), [Arc::new(AccessChange::Removal(by_root))]).unwrap();
         assert!(full.has_capacity(), "the leaves behind an evicted admin don't count");
     }
 
@@ -466,14 +478,14 @@ mod tests {
         let beta = grant(1, &founder(), 2, Role::Admin);
         let gamma = grant(2, &beta, 3, Role::Member);
         let out = evict(1, &founder(), 2);
-        let roll_of_all = roll(&[&out]);
-        let by = |grant| roll_of_all.grant(grant).unwrap_err().signer();
+        let list_of_all = list(&[&out]);
+        let by = |grant| list_of_all.grant(grant).unwrap_err().signer();
         assert_eq!([by(&beta), by(&gamma)], [key(1).id(); 2]);
-        assert_eq!(roll_of_all.grant(&founder()), Ok(&founder()));
+        assert_eq!(list_of_all.grant(&founder()), Ok(&founder()));
 
         let anew = grant(1, &founder(), 3, Role::Member);
-        let renewed = Arc::new(Notice::Grant(anew.clone()));
-        let [one, other] = [[&out, &renewed], [&renewed, &out]].map(|notices| roll(&notices));
+        let renewed = Arc::new(AccessChange::Grant(anew.clone()));
+        let [one, other] = [[&out, &renewed], [&renewed, &out]].map(|changes| list(&changes));
         assert_eq!((one.grant(&gamma), one.grant(&beta).is_err()), (Ok(&anew), true));
         assert_eq!((&one, one.digest()), (&other, other.digest()), "the order doesn't matter");
     }
@@ -481,9 +493,9 @@ mod tests {
     #[test]
     fn an_admin_evicts_neither_its_peers_nor_those_above() {
         let (beta, gamma) = (grant(1, &founder(), 2, Role::Admin), grant(1, &founder(), 3, Role::Admin));
-        let roll = roll(&[&evict(2, &beta, 3), &evict(3, &gamma, 2), &evict(2, &beta, 1)]);
+        let list = list(&[&evict(2, &beta, 3), &evict(3, &gamma, 2), &evict(2, &beta, 1)]);
         for grant in [&founder(), &beta, &gamma] {
-            assert_eq!(roll.grant(grant), Ok(grant));
+            assert_eq!(list.grant(grant), Ok(grant));
         }
     }
 
@@ -492,18 +504,18 @@ mod tests {
         let beta = grant(1, &founder(), 2, Role::Admin);
         let member = grant(1, &founder(), 3, Role::Member);
         let by_thief = evict(2, &beta, 3);
-        assert!(roll(&[&by_thief]).grant(&member).is_err());
-        assert_eq!(roll(&[&by_thief, &evict(1, &founder(), 2)]).grant(&member), Ok(&member));
+        assert!(list(&[&by_thief]).grant(&member).is_err());
+        assert_eq!(list(&[&by_thief, &evict(1, &founder(), 2)]).grant(&member), Ok(&member));
     }
 
     #[test]
     fn the_root_evicts_the_founder() {
-        let out = Arc::new(Notice::Eviction(Eviction::by_root(&key(0), key(1).id(), name(), NOW)));
-        let roll = roll(&[&out]);
-        assert!(roll.grant(&founder()).is_err());
-        assert!(roll.grant(&grant(1, &founder(), 2, Role::Member)).is_err());
+        let out = Arc::new(AccessChange::Removal(Removal::by_root(&key(0), key(1).id(), name(), NOW)));
+        let list = list(&[&out]);
+        assert!(list.grant(&founder()).is_err());
+        assert!(list.grant(&grant(1, &founder(), 2, Role::Member)).is_err());
         let by_root = Grant::by_root(&key(0), key(2).id(), Role::Admin);
-        assert_eq!(roll.grant(&by_root), Ok(&by_root));
+        assert_eq!(list.grant(&by_root), Ok(&by_root));
     }
 
     #[test]
@@ -512,26 +524,26 @@ mod tests {
             |ms| Grant::by_admin(&key(1), &founder(), key(2).id(), Role::Member, Some(NOW.plus_ms(ms)));
         let [guest, longer] = [1, 2].map(|ms| until(ms).unwrap());
         let admin = grant(1, &founder(), 2, Role::Admin);
-        let notices = [&guest, &longer, &admin].map(|grant| Arc::new(Notice::Grant(grant.clone())));
-        assert_eq!(roll(&[&notices[0]]).grant(&longer), Ok(&longer));
-        assert_eq!(roll(&[&notices[1]]).grant(&guest), Ok(&longer));
-        assert_eq!(roll(&[&notices[1], &notices[2]]).grant(&guest), Ok(&admin));
+        let changes = [&guest, &longer, &admin].map(|grant| Arc::new(AccessChange::Grant(grant.clone())));
+        assert_eq!(list(&[&changes[0]]).grant(&longer), Ok(&longer));
+        assert_eq!(list(&[&changes[1]]).grant(&guest), Ok(&longer));
+        assert_eq!(list(&[&changes[1], &changes[2]]).grant(&guest), Ok(&admin));
     }
 
     #[test]
     fn the_disk_may_have_a_notice_of_another_overlay() {
-        let elsewhere = Eviction::by_root(&key(9), key(1).id(), name(), NOW);
-        let notices = [Arc::new(Notice::Eviction(elsewhere)), evict(1, &founder(), 2)];
-        assert_eq!(Roll::recovered(overlay(), &notices), roll(&[&notices[1]]));
+        let elsewhere = Removal::by_root(&key(9), key(1).id(), name(), NOW);
+        let changes = [Arc::new(AccessChange::Removal(elsewhere)), evict(1, &founder(), 2)];
+        assert_eq!(AccessList::recovered(overlay(), &changes), list(&[&changes[1]]));
     }
 
     #[test]
     fn a_frame_with_a_forged_notice_adds_nothing() {
         let root = key(9);
-        let elsewhere = Eviction::by_root(&root, key(1).id(), name(), NOW);
-        let mut roll = Roll::default();
-        let notices = [evict(1, &founder(), 2), Arc::new(Notice::Eviction(elsewhere))];
-        assert_eq!(roll.merge(overlay(), notices), Err(GrantError::Foreign));
-        assert_eq!(roll, Roll::default());
+        let elsewhere = Removal::by_root(&root, key(1).id(), name(), NOW);
+        let mut list = AccessList::default();
+        let changes = [evict(1, &founder(), 2), Arc::new(AccessChange::Removal(elsewhere))];
+        assert_eq!(list.merge(overlay(), changes), Err(GrantError::Foreign));
+        assert_eq!(list, AccessList::default());
     }
 }

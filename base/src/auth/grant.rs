@@ -3,7 +3,7 @@
 //! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's grant. Admins sign
 //! all others, and each grant carries those of its signers up to the root, so that it can be verified alone. The transport
 //! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
-//! the [`Eviction`](crate::Removal) of a member; [`Roll`](crate::Roll) decides which of them count.
+//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::Roll) decides which of them count.
 //!
 //! **Grants don't expire**, except those of guests. An overlay has no server that could renew them: an end on an admin's grant
 //! would end the whole overlay on one day, and a machine that was founded, or is started, with a wrong clock would lock itself

@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 
 /// A signed statement that a node is out of the overlay for good. Its signer is an admin, the root, or the node itself: a *leave*.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Eviction {
+pub struct Removal {
     node: NodeId,
     name: Name,
     at: WallTime,
-    /// The signer's own grant. The root's names itself, see [`Eviction::by_root`].
+    /// The signer's own grant. The root's names itself, see [`Removal::by_root`].
     by: Grant,
     signature: Signature,
 }
 
-impl Eviction {
+impl Removal {
     /// An eviction signed by an admin, whose own grant is `own`. The name and the time are shown to people and decide nothing.
     ///
     /// # Errors
@@ -34,14 +34,14 @@ impl Eviction {
             return Err(GrantError::Forged);
         }
         let signature = admin.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Ok(Eviction { node, name, at, by: own, signature })
+        Ok(Removal { node, name, at, by: own, signature })
     }
 
     /// The leave of the node that has `keypair` and the grant `own`. It voids nothing that the node has signed as an admin.
     pub fn leave(keypair: &Keypair, own: Grant, name: Name, at: WallTime) -> Self {
         let node = keypair.id();
         let signature = keypair.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Eviction { node, name, at, by: own, signature }
+        Removal { node, name, at, by: own, signature }
     }
 
     /// Whether the node has signed this itself.
@@ -53,7 +53,7 @@ impl Eviction {
     pub fn by_root(root: &Keypair, node: NodeId, name: Name, at: WallTime) -> Self {
         let own = Grant::by_root(root, root.id(), Role::Admin);
         let signature = root.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
-        Eviction { node, name, at, by: own, signature }
+        Removal { node, name, at, by: own, signature }
     }
 
     fn signed_bytes(overlay: OverlayId, node: NodeId, name: &Name, at: WallTime) -> Vec<u8> {
@@ -127,22 +127,22 @@ mod tests {
         let name = || "bob".parse::<Name>().unwrap();
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member, None).unwrap();
-        let eviction = Eviction::by_admin(&ada, admin.clone(), bob.id(), name(), at).unwrap();
+        let eviction = Removal::by_admin(&ada, admin.clone(), bob.id(), name(), at).unwrap();
         assert_eq!(eviction.verify(overlay), Ok(()));
         assert_eq!(eviction.admins().collect::<Vec<_>>(), [ada.id()]);
         assert!(codec::encode(&eviction).len() <= eviction.weight());
-        let by_root = Eviction::by_root(&root, ada.id(), name(), at);
+        let by_root = Removal::by_root(&root, ada.id(), name(), at);
         assert_eq!((by_root.verify(overlay), by_root.admins().count()), (Ok(()), 0));
 
-        assert_eq!(Eviction::by_admin(&bob, member.clone(), ada.id(), name(), at), Err(GrantError::Forged));
-        assert_eq!(Eviction::by_admin(&eve, admin, bob.id(), name(), at), Err(GrantError::Forged));
+        assert_eq!(Removal::by_admin(&bob, member.clone(), ada.id(), name(), at), Err(GrantError::Forged));
+        assert_eq!(Removal::by_admin(&eve, admin, bob.id(), name(), at), Err(GrantError::Forged));
         assert_eq!(eviction.verify(OverlayId::of_root(&eve.id())), Err(GrantError::Foreign));
         for forged in [
-            Eviction { node: eve.id(), ..eviction.clone() },
-            Eviction { name: "eve".parse().unwrap(), ..eviction.clone() },
-            Eviction { at: WallTime::from_unix_ms(8), ..eviction.clone() },
-            Eviction { by: member, ..eviction.clone() },
-            Eviction { by: Grant::by_root(&root, eve.id(), Role::Admin), ..eviction },
+            Removal { node: eve.id(), ..eviction.clone() },
+            Removal { name: "eve".parse().unwrap(), ..eviction.clone() },
+            Removal { at: WallTime::from_unix_ms(8), ..eviction.clone() },
+            Removal { by: member, ..eviction.clone() },
+            Removal { by: Grant::by_root(&root, eve.id(), Role::Admin), ..eviction },
         ] {
             assert_eq!(forged.verify(overlay), Err(GrantError::Forged));
         }

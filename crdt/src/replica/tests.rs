@@ -94,16 +94,16 @@ fn process_lives_are_bounded_and_a_present_member_still_writes() {
     assert_eq!(offer(&mut replica, life(1, 2), 1), Staged::New);
     assert_eq!(replica.lives, 2);
     // As if a hostile member had invented as many as there may be, but for one.
-    replica.lives = LIVES_MAX - 1;
+    replica.lives = GENERATIONS_MAX - 1;
     assert_eq!(offer(&mut replica, life(3, 1), 1), Staged::New);
     let full = Staged::Refused(Refusal::TooManyLives);
-    assert_eq!(offer(&mut replica, life(1, LIVES_MAX), 1), full);
-    assert!(!replica.has_room_for(Dot::new(life(1, LIVES_MAX), 1)));
+    assert_eq!(offer(&mut replica, life(1, GENERATIONS_MAX), 1), full);
+    assert!(!replica.has_room_for(Dot::new(life(1, GENERATIONS_MAX), 1)));
     assert_eq!(offer(&mut replica, life(4, 1), 1), full, "and so is any other unknown life");
     assert_eq!(offer(&mut replica, life(1, 1), 2), Staged::New, "a known life goes on");
     // The member's signed record names its life.
-    replica.set_present(life(1, LIVES_MAX).node, Some(life(1, LIVES_MAX).generation));
-    assert_eq!(offer(&mut replica, life(1, LIVES_MAX), 1), Staged::New);
+    replica.set_present(life(1, GENERATIONS_MAX).node, Some(life(1, GENERATIONS_MAX).generation));
+    assert_eq!(offer(&mut replica, life(1, GENERATIONS_MAX), 1), Staged::New);
     replica.stage_local(&[set("mine", "x")], NOON).unwrap();
 }
 

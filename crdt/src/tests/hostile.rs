@@ -5,7 +5,9 @@ use crate::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Extent, Hlc, Lease, Part, Promise, Refusal, Replica, Run, Slice,
     Staged,
 };
-use chinwag_base::limits::{AHEAD_MAX, CLOCK_GAPS_MAX, DOOMED_DOTS_MAX, ELEMENT_BYTES_MAX, REMOVED_DOTS_MAX};
+use chinwag_base::limits::{
+    CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, ELEMENT_BYTES_MAX, PENDING_REMOVALS_MAX, REMOVED_DOTS_MAX,
+};
 use chinwag_base::{Signature, Value};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -122,7 +124,7 @@ fn skipped_dots_are_covered_and_not_used() {
     assert_eq!((replica.clock().base(replica_id(2)), replica.audit().is_clean()), (10, true));
 
     let mut other = Replica::new(replica_id(3));
-    let far = AHEAD_MAX + 1;
+    let far = COUNTER_AHEAD_MAX + 1;
     let refused = Staged::Refused(Refusal::TooFarAhead { counter: far });
     assert_eq!(other.stage_remote(removes(far), NOON), refused);
     assert_eq!(other.stage_remote(removes(far - 1), NOON), Staged::New);
@@ -173,7 +175,7 @@ fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
         Entry { removed, ..entry(n, Effect::Delete) }
     };
     let adds = || (1..=1_000).map(|n| Entry { dot: dot(n), ..entry(1, Effect::Set { value: value("x") }) });
-    let fit = DOOMED_DOTS_MAX as u64 / 1_000;
+    let fit = PENDING_REMOVALS_MAX as u64 / 1_000;
     let mut replica = Replica::new(replica_id(2));
     let why = Some(Refusal::TooManyDoomed { count: 1_000 });
     assert_eq!(
@@ -192,7 +194,7 @@ fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
     offer(&mut in_order, adds().chain((1..=fit).map(delete)));
     offer(&mut in_order, [delete(fit + 1)]);
     assert_eq!(in_order.digest(), replica.digest());
-    assert!(replica.doomed() <= DOOMED_DOTS_MAX);
+    assert!(replica.doomed() <= PENDING_REMOVALS_MAX);
 }
 
 #[test]
@@ -207,7 +209,7 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
 /// contradictory runs and floors.
 fn any_entry() -> impl Strategy<Value = Entry> {
     // What is further ahead depends on what has arrived.
-    let number = prop_oneof![1_u64..6, Just(AHEAD_MAX), Just(AHEAD_MAX - 1)];
+    let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];
     let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>()).prop_map(|(start, more, plus, minus)| Run {
         start,
         last: start + more,

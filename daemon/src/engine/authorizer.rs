@@ -9,7 +9,8 @@ use crate::store::state::{Offer, Redeemed, Shown, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{
-    Eviction, Exclusion, Grant, GrantError, Keypair, NodeId, Notice, OverlayId, Role, Roll, WallTime,
+    AccessChange, AccessList, Exclusion, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role,
+    WallTime,
 };
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -23,7 +24,7 @@ pub(crate) struct Authorizer {
     keypair: Keypair,
     /// This node's grant as it was issued.
     grant: Grant,
-    roll: Arc<Mutex<Roll>>,
+    roll: Arc<Mutex<AccessList>>,
     storage: Storage,
     events: EventSink,
 }
@@ -32,16 +33,16 @@ impl Authorizer {
     pub(crate) fn new(
         keypair: Keypair,
         grant: Grant,
-        notices: &[Arc<Notice>],
+        notices: &[Arc<AccessChange>],
         storage: Storage,
         events: EventSink,
     ) -> Self {
-        let roll = Arc::new(Mutex::new(Roll::recovered(grant.overlay(), notices)));
+        let roll = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), notices)));
         Authorizer { keypair, grant, roll, storage, events }
     }
 
     /// Replaces the access list.
-    pub(crate) fn update(&self, roll: Roll) {
+    pub(crate) fn update(&self, roll: AccessList) {
         *lock(&self.roll) = roll;
     }
 
@@ -51,7 +52,7 @@ impl Authorizer {
     }
 
     /// A copy of the access list.
-    pub(crate) fn roll(&self) -> Roll {
+    pub(crate) fn roll(&self) -> AccessList {
         lock(&self.roll).clone()
     }
 
@@ -73,7 +74,7 @@ impl Authorizer {
 ///
 /// # Errors
 /// `not_member`, with the reason. The last hint explains how to rejoin.
-fn check_member(roll: &Roll, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
+fn check_member(roll: &AccessList, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
     let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
     Err(match roll.rights(&credentials.grant, now) {
@@ -98,7 +99,8 @@ fn check_member(roll: &Roll, credentials: &Credentials, now: WallTime) -> Result
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
-    check_member(&Roll::recovered(credentials.overlay(), &stored.notices), &credentials, clock::wall()).err()
+    check_member(&AccessList::recovered(credentials.overlay(), &stored.notices), &credentials, clock::wall())
+        .err()
 }
 
 impl Admission for Authorizer {
@@ -114,7 +116,7 @@ impl Admission for Authorizer {
         clock::wall()
     }
 
-    fn eviction(&self, presented: &Grant) -> Option<Box<Eviction>> {
+    fn eviction(&self, presented: &Grant) -> Option<Box<Removal>> {
         lock(&self.roll).grant(presented).err().cloned().map(Box::new)
     }
 

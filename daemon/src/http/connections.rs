@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
-    API_BUFFER_BYTES_MAX, API_CONNECTIONS_MAX, API_RECEIVE_MS_MAX, API_TURNED_AWAY_MAX, API_UNREAD_MS_MAX,
+    API_BUFFER_BYTES_MAX, API_BUSY_REPLIES_MAX, API_CONNECTIONS_MAX, API_RECEIVE_MS_MAX, API_UNREAD_MS_MAX,
 };
 use chinwag_os::User;
 use chinwag_os::socket::{LocalListener, LocalStream};
@@ -28,7 +28,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Serves `router` to processes of the daemon's user and of root. Aborting the task leaves open connections running.
 pub(super) async fn serve(listener: LocalListener, router: Router, events: EventSink) {
     let slots = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
-    let busy_slots = Arc::new(Semaphore::new(API_TURNED_AWAY_MAX));
+    let busy_slots = Arc::new(Semaphore::new(API_BUSY_REPLIES_MAX));
     let busy_router = Router::new().fallback(reply_busy);
     loop {
         let stream = match listener.accept().await {

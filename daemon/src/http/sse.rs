@@ -18,7 +18,7 @@ use chinwag_api::cell::CELLS_PAGE_MAX;
 use chinwag_api::event::{CELL, Level, Position, READY, RESET};
 use chinwag_api::{Cell, EventsQuery, Pattern, Ready, Reset, WatchQuery};
 use chinwag_base::WallTime;
-use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, LOOK_VALUES_MAX};
+use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
 use futures::{Stream, StreamExt as _, stream};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -187,7 +187,7 @@ impl Watcher {
             for (scanned, key) in keys.enumerate() {
                 // Keys that don't match cost time too, so the scan has its own limit.
                 let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
-                if is_full || values >= LOOK_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
+                if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
                     return page;
                 }
                 if pattern.matches(key.as_str())

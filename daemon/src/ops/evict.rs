@@ -10,7 +10,7 @@ use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
-use chinwag_base::{Eviction, Grant, Name, NodeId, Notice, OverlayId, Role, RootCode, RootCodeError};
+use chinwag_base::{AccessChange, Grant, Name, NodeId, OverlayId, Removal, Role, RootCode, RootCodeError};
 use chinwag_membership::Input;
 use chinwag_os::clock;
 use std::collections::BTreeSet;
@@ -99,7 +99,7 @@ fn sign_changes(
     root: Option<&RootCode>,
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
-) -> Result<(Vec<Arc<Notice>>, Vec<Renewed>), Failure> {
+) -> Result<(Vec<Arc<AccessChange>>, Vec<Renewed>), Failure> {
     let (now, me) = (clock::wall(), engine.keypair());
     let own = engine.authorizer().grant();
     let known = members.iter().find(|(_, grant)| grant.node() == id);
@@ -108,15 +108,15 @@ fn sign_changes(
         |(name, _)| name.clone(),
     );
     let eviction = match root {
-        Some(RootCode(root)) => Eviction::by_root(root, id, label, now),
-        None => Eviction::by_admin(me, own.clone(), id, label, now).map_err(|why| {
+        Some(RootCode(root)) => Removal::by_root(root, id, label, now),
+        None => Removal::by_admin(me, own.clone(), id, label, now).map_err(|why| {
             let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
             not_admin(engine, overlay, why).hint(with_code)
         })?,
     };
     let before = engine.authorizer().roll();
     let mut after = before.clone();
-    let eviction = Arc::new(Notice::Eviction(eviction));
+    let eviction = Arc::new(AccessChange::Removal(eviction));
     after
         .merge(overlay.overlay(), [eviction.clone()])
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
@@ -139,14 +139,14 @@ fn sign_changes(
         (Some(_), Ok(grant)) if grant.role() == Role::Admin => grant.clone(),
         (Some(RootCode(root)), _) => {
             let own = Grant::by_root(root, me.id(), Role::Admin);
-            notices.push(Notice::Grant(own.clone()));
+            notices.push(AccessChange::Grant(own.clone()));
             own
         }
         (None, _) => own,
     };
     let grant = |node, role, until| {
         let grant = Grant::by_admin(me, &own, node, role, until);
-        grant.map(Notice::Grant).map_err(|why| not_admin(engine, overlay, why))
+        grant.map(AccessChange::Grant).map_err(|why| not_admin(engine, overlay, why))
     };
     let mut renewed = Vec::new();
     for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
@@ -171,17 +171,17 @@ fn sign_changes(
             None => notices.push(grant(*node, Role::Reader, None)?),
         }
     }
-    let must_evict_again = |evicted: &&Eviction| {
+    let must_evict_again = |evicted: &&Removal| {
         let node = evicted.node();
         after.eviction(&node).is_none() && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
     };
     for evicted in before.evicted().filter(must_evict_again) {
         let (id, name) = (evicted.node(), evicted.name().clone());
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });
-        let eviction = Eviction::by_admin(me, own.clone(), id, name, evicted.at());
-        notices.push(Notice::Eviction(eviction.map_err(|why| not_admin(engine, overlay, why))?));
+        let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
+        notices.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
     }
-    let mut notices: Vec<Arc<Notice>> = notices.into_iter().map(Arc::new).collect();
+    let mut notices: Vec<Arc<AccessChange>> = notices.into_iter().map(Arc::new).collect();
     notices.push(eviction);
     Ok((notices, renewed))
 }

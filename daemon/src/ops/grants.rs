@@ -6,7 +6,7 @@ use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind};
-use chinwag_base::{Exclusion, Grant, GrantError, Name, NodeId, Notice, Role, Roll, WallTime};
+use chinwag_base::{AccessChange, AccessList, Exclusion, Grant, GrantError, Name, NodeId, Role, WallTime};
 use chinwag_membership::Input;
 use chinwag_os::clock;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
 }
 
 /// Returns the grant that determines a node's rights: for an expired guest the one that expired last, for a removed node `None`.
-fn effective_grant<'a>(roll: &'a Roll, announced: &'a Grant, now: WallTime) -> Option<&'a Grant> {
+fn effective_grant<'a>(roll: &'a AccessList, announced: &'a Grant, now: WallTime) -> Option<&'a Grant> {
     match roll.rights(announced, now) {
         Ok(grant) | Err(Exclusion::Ended(grant)) => Some(grant),
         Err(Exclusion::Removed(_)) => None,
@@ -97,10 +97,10 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     };
     let (role, until) = new_terms(&name, &before, &request, now)?;
     let grant = engine.authorizer().issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
-    let mut notices = vec![Arc::new(Notice::Grant(grant.clone()))];
+    let mut notices = vec![Arc::new(AccessChange::Grant(grant.clone()))];
     // The member will announce the new grant. Its peers still need the old one if that lasts longer or has a higher role.
     if !covers(&grant, announced) {
-        notices.insert(0, Arc::new(Notice::Grant(announced.clone())));
+        notices.insert(0, Arc::new(AccessChange::Grant(announced.clone())));
     }
     roll.merge(overlay.overlay(), notices.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;

@@ -11,7 +11,7 @@ use crate::store::data_dir::Credentials;
 use crate::store::state::Offer;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
-use chinwag_base::limits::{INVITE_LIFE_MAX_S, INVITE_USES_MAX, INVITES_MAX};
+use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Role};
 use chinwag_node::Node;
 use chinwag_os::clock;
@@ -84,8 +84,8 @@ fn check_limits(uses: u32, ttl: Duration) -> Result<(), Failure> {
     if uses == 0 || uses > INVITE_USES_MAX {
         return Err(Failure::new(Kind::BadRequest, format!("an invite has 1 to {INVITE_USES_MAX} uses")));
     }
-    if ttl < Duration::from_secs(1) || ttl > Duration::from_secs(INVITE_LIFE_MAX_S) {
-        let days = INVITE_LIFE_MAX_S / (24 * 3_600);
+    if ttl < Duration::from_secs(1) || ttl > Duration::from_secs(INVITE_TTL_S_MAX) {
+        let days = INVITE_TTL_S_MAX / (24 * 3_600);
         let message = format!("an invite must expire after 1 second to {days} days");
         return Err(Failure::new(Kind::BadRequest, message));
     }

@@ -6,8 +6,8 @@ use crate::events::Reporter;
 use crate::net::transport::Path;
 use chinwag_api::human;
 use chinwag_api::{
-    Counts, Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember, Removal,
-    Via,
+    Counts, Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember,
+    RemovalReason, Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
@@ -49,14 +49,15 @@ pub(crate) fn peer_views(node: &Node) -> BTreeMap<NodeId, PeerView> {
 
 /// Lists the nodes that left or were evicted, and those whose grant expired or was voided by another node's eviction.
 pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
-    let kind =
-        |removal: &chinwag_base::Eviction| if removal.is_leave() { Removal::Left } else { Removal::Evicted };
+    let kind = |removal: &chinwag_base::Removal| {
+        if removal.is_leave() { RemovalReason::Left } else { RemovalReason::Evicted }
+    };
     let roll = membership.roll();
     let removed =
         roll.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
     let known = membership.former_records().filter_map(|record| {
         let (removal, at) = match roll.grant(record.grant()) {
-            Ok(grant) => (Removal::Expired, grant.until()?),
+            Ok(grant) => (RemovalReason::Expired, grant.until()?),
             Err(removal) => (kind(removal), removal.at()),
         };
         Some((record.id(), (&record.statement().name, removal, at)))

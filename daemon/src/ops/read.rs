@@ -11,7 +11,7 @@ use chinwag_api::{
     Cell, CellKind, CellQuery, Cells, CellsQuery, Failure, KeyRow, Keys, KeysQuery, Kind, paths,
 };
 use chinwag_base::Key;
-use chinwag_base::limits::LOOK_VALUES_MAX;
+use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
 use chinwag_crdt::Read;
 use chinwag_node::Node;
 use tokio::task::yield_now;
@@ -91,7 +91,7 @@ pub(super) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
         let fill = move |node: &Node, reporter: &Reporter, _| {
             let (after, mut values) = (page.next.take().unwrap_or_default(), 0);
             for key in node.gossip().replica().keys_after(&prefix, &after) {
-                if is_full(&page, bytes) || values >= LOOK_VALUES_MAX {
+                if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
                     page.next = page.cells.last().map(|cell| cell.key.clone());
                     break;
                 }
@@ -125,15 +125,15 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
         let scan = move |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
             let scanned: Vec<Key> = if query.conflicts {
-                replica.conflicts_after(&after).take(LOOK_VALUES_MAX).collect()
+                replica.conflicts_after(&after).take(QUERY_STEP_VALUES_MAX).collect()
             } else {
-                replica.keys_after(pattern.prefix(), &after).take(LOOK_VALUES_MAX).collect()
+                replica.keys_after(pattern.prefix(), &after).take(QUERY_STEP_VALUES_MAX).collect()
             };
             let matching = scanned.iter().filter(|key| pattern.matches(key.as_str()));
             keys.extend(
                 matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
             );
-            (keys, scanned.get(LOOK_VALUES_MAX - 1).map(Key::to_string))
+            (keys, scanned.get(QUERY_STEP_VALUES_MAX - 1).map(Key::to_string))
         };
         (keys, next) = engine.query(scan).await?;
         yield_now().await;

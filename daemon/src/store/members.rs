@@ -120,7 +120,7 @@ impl MembersWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::{Eviction, Keypair, Notice, WallTime};
+    use chinwag_base::{AccessChange, Keypair, Removal, WallTime};
 
     fn root() -> Keypair {
         Keypair::from_secret([1; 32])
@@ -132,8 +132,11 @@ mod tests {
 
     fn with_an_eviction() -> Arc<StoredMembers> {
         let node = Keypair::from_secret([2; 32]).id();
-        let eviction = Eviction::by_root(&root(), node, "bob".parse().unwrap(), WallTime::default());
-        Arc::new(StoredMembers { notices: vec![Arc::new(Notice::Eviction(eviction))], ..Default::default() })
+        let eviction = Removal::by_root(&root(), node, "bob".parse().unwrap(), WallTime::default());
+        Arc::new(StoredMembers {
+            notices: vec![Arc::new(AccessChange::Removal(eviction))],
+            ..Default::default()
+        })
     }
 
     #[test]

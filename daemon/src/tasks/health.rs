@@ -5,7 +5,7 @@ use crate::engine::State;
 use crate::engine::health::{FREE_SPACE, Problem, ProblemKind, health_tag};
 use crate::store::missing;
 use chinwag_api::human;
-use chinwag_base::limits::{DISK_LOOK_STUCK_MS, FREE_BYTES_MIN};
+use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -54,7 +54,7 @@ fn is_clock_off(state: &State) -> bool {
 
 async fn check_free_space(state: &State) {
     let (problems, dir) = (state.reported(), state.data_dir().path().to_owned());
-    problems.disk_probe().begin(DISK_LOOK_STUCK_MS);
+    problems.disk_probe().begin(DISK_QUERY_STUCK_MS);
     // No timeout: on a hung disk each further call would block one more thread.
     let free =
         tokio::task::spawn_blocking(move || chinwag_os::fs::free_bytes(&dir).ok()).await.ok().flatten();

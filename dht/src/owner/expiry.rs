@@ -5,14 +5,14 @@
 //!
 //! A tombstone must outlive every outdated copy, also one on a member that is off for months. A member is *in sync* when a
 //! comparison shows that it holds the same shared records as this node, and no strays. A tombstone is kept until every
-//! member has been in sync since its arrival, and for [`TOMBSTONE_LIFE_MS`] after that; at most for
-//! [`TOMBSTONE_LIFE_MS_MAX`](chinwag_base::limits::TOMBSTONE_LIFE_MS_MAX).
+//! member has been in sync since its arrival, and for [`TOMBSTONE_TTL_MS`] after that; at most for
+//! [`TOMBSTONE_TTL_MS_MAX`](chinwag_base::limits::TOMBSTONE_LIFE_MS_MAX).
 use super::store::{DigestChange, Store};
 use crate::context::Context;
 use crate::distance::Id;
 use crate::event::Event;
 use crate::members::Members;
-use chinwag_base::limits::TOMBSTONE_LIFE_MS;
+use chinwag_base::limits::TOMBSTONE_TTL_MS;
 use chinwag_base::{Moment, NodeId, Uptime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -89,7 +89,7 @@ impl Expiry {
         let synced = |member: NodeId| self.synced.get(&member).copied().unwrap_or_default();
         // In a large overlay, members that share no records aren't connected.
         let oldest = store.deadlines().unsynced().next().map(|(since, _)| since);
-        let overdue = oldest.filter(|since| since.plus_ms(TOMBSTONE_LIFE_MS) <= uptime);
+        let overdue = oldest.filter(|since| since.plus_ms(TOMBSTONE_TTL_MS) <= uptime);
         let is_awaited = |member: &NodeId| {
             overdue.is_some_and(|since| synced(*member) <= since)
                 && members.can_own(member)

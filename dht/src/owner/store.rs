@@ -17,7 +17,7 @@ use crate::index_entry::{IndexEntry, Retention};
 use crate::record::ValidRecord;
 use chinwag_base::limits::{
     BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
-    TOMBSTONE_LIFE_MS,
+    TOMBSTONE_TTL_MS,
 };
 use chinwag_base::{Digest, NodeId, Uptime, WallTime};
 use deadlines::Deadlines;
@@ -272,7 +272,7 @@ impl Store {
     /// is staged for it.
     pub(super) fn stage_short_retention(&mut self, id: Id) -> bool {
         let Some(row) = self.rows.get(&id) else { return false };
-        let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_LIFE_MS);
+        let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_TTL_MS);
         self.stage_row(
             id,
             IndexEntry {
@@ -446,7 +446,7 @@ mod tests {
     use crate::cell::Edit;
     use crate::record::{Record, RecordKey};
     use crate::testing::{NOW, any_record, node, put, replica};
-    use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_LIFE_MS_MAX};
+    use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
     use chinwag_crdt::{Dot, Hlc};
     use proptest::prelude::*;
 
@@ -501,7 +501,7 @@ mod tests {
         assert_eq!(store.stage(record("k", one), false, NOW), Ok(None), "a late copy does not come back");
         let entry = store.get(&id("k"), NOW).unwrap();
         assert!(entry.is_tombstone());
-        let end = Uptime::ZERO.plus_ms(TOMBSTONE_LIFE_MS_MAX);
+        let end = Uptime::ZERO.plus_ms(TOMBSTONE_TTL_MS_MAX);
         assert_eq!(store.deadlines.retained().collect::<Vec<_>>(), [(end, id("k"))]);
         assert!(store.stage_expiry(id("k")));
         store.apply(id("k"), &Change::Delete);

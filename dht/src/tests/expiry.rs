@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::testing::NOW;
 use crate::{Config, Edit, RecordOp};
-use chinwag_base::limits::{TOMBSTONE_LIFE_MS, TOMBSTONE_LIFE_MS_MAX};
+use chinwag_base::limits::{TOMBSTONE_TTL_MS, TOMBSTONE_TTL_MS_MAX};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -102,7 +102,7 @@ fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
     world.restart(3);
     world.run(ms(5_000));
     assert!((1..=3).all(|n| world.get(n, "k").is_empty()));
-    world.run(ms(TOMBSTONE_LIFE_MS + DAY_MS));
+    world.run(ms(TOMBSTONE_TTL_MS + DAY_MS));
     assert_eq!([1, 2, 3].map(|n| rows(&mut world, n)), [0, 0, 0], "all have been in sync since");
 }
 
@@ -117,14 +117,14 @@ fn a_tombstone_is_deleted_after_members_sync_at_different_times() {
     world.run(ms(DAY_MS));
     world.stop(3);
     assert_eq!(rows(&mut world, 1), 1);
-    world.run(ms(TOMBSTONE_LIFE_MS));
+    world.run(ms(TOMBSTONE_TTL_MS));
     assert_eq!(rows(&mut world, 1), 0);
 }
 
 #[test]
 fn a_tombstone_waits_for_an_offline_member_only_within_its_bound() {
     let mut world = delete_while_one_is_off();
-    world.run(ms(TOMBSTONE_LIFE_MS_MAX - DAY_MS));
+    world.run(ms(TOMBSTONE_TTL_MS_MAX - DAY_MS));
     assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
     world.run(ms(2 * DAY_MS));
     assert_eq!([1, 2].map(|n| rows(&mut world, n)), [0, 0]);

@@ -164,7 +164,7 @@ fn deleted_records_do_not_come_back_with_an_owner_that_was_away() {
         assert_eq!(world.get(n, "k"), [""; 0]);
     }
     // The tombstone expires, and nothing is left of the record.
-    world.run(std::time::Duration::from_millis(chinwag_base::limits::TOMBSTONE_LIFE_MS) + 3 * hourly);
+    world.run(std::time::Duration::from_millis(chinwag_base::limits::TOMBSTONE_TTL_MS) + 3 * hourly);
     assert!(world.up().iter().all(|n| world.dht(*n).store().usage().records == 0));
     assert!((1..=5).all(|n| world.disk(n).index.is_empty()));
 }

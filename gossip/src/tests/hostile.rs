@@ -170,7 +170,7 @@ fn clocks_do_not_grow_without_bound() {
         }
         let known = &world.gossip(0).known(id(1));
         assert!((0..6).all(|replica| known.gaps_of(stranger(replica)) <= CLOCK_GAPS_MAX));
-        assert!(known.gaps() <= KNOWN_GAPS_MAX);
+        assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
     // Known parts still have room.
     world.write(0, vec![set("k", "v")]);
@@ -242,7 +242,7 @@ fn a_clock_too_large_for_one_report_is_sent_in_turns() {
 fn invented_process_lives_do_not_stop_their_node_from_writing() {
     let mut world = World::new(3, 68);
     world.crash_with(1, false);
-    for n in 0..=QUICK_LIVES_MAX as u64 {
+    for n in 0..=UNTHROTTLED_GENERATIONS_MAX as u64 {
         world.nodes[1].plant(deletion(dot(2, 1_000 + n, 1)));
     }
     world.start(1);

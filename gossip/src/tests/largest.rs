@@ -49,8 +49,8 @@ fn removals(dots: usize) -> impl Iterator<Item = Entry> {
 
 #[test]
 fn as_many_removals_of_missing_writes_as_are_admitted() {
-    let mut world = holder_of(removals(DOOMED_DOTS_MAX));
-    assert_eq!(world.gossip(0).replica().doomed(), DOOMED_DOTS_MAX);
+    let mut world = holder_of(removals(PENDING_REMOVALS_MAX));
+    assert_eq!(world.gossip(0).replica().doomed(), PENDING_REMOVALS_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 

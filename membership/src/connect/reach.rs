@@ -19,7 +19,9 @@ use crate::message::{
 };
 use crate::timers::Timer;
 use crate::view::View;
-use chinwag_base::limits::{CALLS_MAX, CALLS_OF_ONE_MAX, CALLS_REMEMBERED_MAX, UNHEARD_MAX};
+use chinwag_base::limits::{
+    REACH_REQUESTS_MAX, REACH_REQUESTS_PER_PEER_MAX, REACH_REQUESTS_SEEN_MAX, REACH_SILENT_MAX,
+};
 use chinwag_base::{Lane, Moment, NodeId, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -80,8 +82,8 @@ impl TrackedQuery {
         let silent: Vec<UnreachablePeer> = silent.map(|id| UnreachablePeer { id, why: why(&id) }).collect();
         let down = view.iter().filter(|(_, entry)| entry.is_down());
         let down = down.map(|(id, _)| UnreachablePeer { id: *id, why: UnreachableReason::Down });
-        let more = u32::try_from(silent.len().saturating_sub(UNHEARD_MAX)).unwrap_or(u32::MAX);
-        let unreachable = silent.into_iter().chain(down).take(UNHEARD_MAX).collect();
+        let more = u32::try_from(silent.len().saturating_sub(REACH_SILENT_MAX)).unwrap_or(u32::MAX);
+        let unreachable = silent.into_iter().chain(down).take(REACH_SILENT_MAX).collect();
         ReachReport { by: cx.me(), heard: self.heard, unreachable, more }
     }
 }
@@ -89,7 +91,7 @@ impl TrackedQuery {
 impl ReachQueries {
     /// Starts a query for a client. Answered by [`Reply::Reach`].
     pub(crate) fn start(&mut self, cx: &mut Context, view: &View, request: RequestId) {
-        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= CALLS_OF_ONE_MAX {
+        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= REACH_REQUESTS_PER_PEER_MAX {
             return cx.output(Output::Reply { request, reply: Reply::Reach(None) });
         }
         let query = ReachQuery { origin: cx.me(), number: cx.nonce() };
@@ -242,7 +244,9 @@ impl ReachQueries {
     fn has_capacity_for(&self, origin: NodeId) -> bool {
         let open = self.0.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
         let of_origin = open.clone().filter(|tracked| tracked.query.origin == origin).count();
-        open.count() < CALLS_MAX && of_origin < CALLS_OF_ONE_MAX && self.0.len() < CALLS_REMEMBERED_MAX
+        open.count() < REACH_REQUESTS_MAX
+            && of_origin < REACH_REQUESTS_PER_PEER_MAX
+            && self.0.len() < REACH_REQUESTS_SEEN_MAX
     }
 }
 

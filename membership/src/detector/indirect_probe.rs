@@ -10,7 +10,7 @@ use crate::message::{Message, PingReq, PingReqReply, ProbeResult, Purpose};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::version::State;
-use chinwag_base::limits::VERIFICATIONS_MAX;
+use chinwag_base::limits::INDIRECT_PROBES_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl IndirectProbes {
             return reply(cx, from, subject, nonce, ProbeResult::Alive);
         }
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
-        let is_full = self.0.values().map(Vec::len).sum::<usize>() >= VERIFICATIONS_MAX;
+        let is_full = self.0.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
         if !is_running || is_full || links.are_inconclusive(cx) || subject == from {
             return;
         }

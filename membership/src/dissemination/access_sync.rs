@@ -8,8 +8,8 @@ use crate::context::{Context, Effect};
 use crate::io::Output;
 use crate::message::Message;
 use crate::view::{View, access};
-use chinwag_base::limits::NOTICES_PER_FRAME_MAX;
-use chinwag_base::{Digest, Lane, Moment, NodeId, Notice};
+use chinwag_base::limits::ACCESS_CHANGES_PER_FRAME_MAX;
+use chinwag_base::{AccessChange, Digest, Lane, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct AccessSync {
-    newest: Option<Arc<Notice>>,
+    newest: Option<Arc<AccessChange>>,
     /// The connected peers that are known to have `newest`.
     informed: BTreeSet<NodeId>,
     /// Time at which each connected peer was last sent the whole list.
@@ -33,9 +33,9 @@ impl AccessSync {
         cx: &mut Context,
         view: &mut View,
         from: NodeId,
-        changes: Vec<Arc<Notice>>,
+        changes: Vec<Arc<AccessChange>>,
     ) {
-        let forward = |cx: &mut Context, new: &[Arc<Notice>]| {
+        let forward = |cx: &mut Context, new: &[Arc<AccessChange>]| {
             cx.peers().into_iter().for_each(|peer| send(cx, peer, Lane::Gossip, new));
         };
         let Some(new) = access::merge(cx, view, &changes, forward) else {
@@ -57,7 +57,7 @@ impl AccessSync {
         let is_recent = |sent: &Moment| cx.now().since(*sent) < FULL_SYNC_INTERVAL;
         if digest != view.access().digest() && !self.last_full_sync.get(&from).is_some_and(is_recent) {
             self.last_full_sync.insert(from, cx.now());
-            send(cx, from, Lane::Bulk, &view.access().list().notices().cloned().collect::<Vec<_>>());
+            send(cx, from, Lane::Bulk, &view.access().list().changes().cloned().collect::<Vec<_>>());
         }
     }
 
@@ -72,8 +72,8 @@ impl AccessSync {
     }
 }
 
-fn send(cx: &mut Context, to: NodeId, lane: Lane, changes: &[Arc<Notice>]) {
-    for changes in changes.chunks(NOTICES_PER_FRAME_MAX) {
+fn send(cx: &mut Context, to: NodeId, lane: Lane, changes: &[Arc<AccessChange>]) {
+    for changes in changes.chunks(ACCESS_CHANGES_PER_FRAME_MAX) {
         cx.send(to, lane, Message::Notices(changes.to_vec()));
     }
 }

@@ -10,7 +10,7 @@
 use crate::context::{Context, Effect};
 use crate::message::Message;
 use crate::view::View;
-use chinwag_base::{Lane, NodeId, Notice};
+use chinwag_base::{AccessChange, Lane, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(crate) struct Leaves {
     own: Option<Attempt>,
     /// By member: the serial number of the first snapshot with its leave, and the leave.
-    unstored: BTreeMap<NodeId, (u64, Arc<Notice>)>,
+    unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
 }
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Attempt {
     /// For each peer that has answered, whether it is leaving too.
     answers: BTreeMap<NodeId, bool>,
     /// The signed leave, once it is sent.
-    leave: Option<Arc<Notice>>,
+    leave: Option<Arc<AccessChange>>,
 }
 
 /// Our own leave.
@@ -40,7 +40,7 @@ impl Leaves {
     }
 
     /// Sends our signed leave to all peers, during an attempt to leave.
-    pub(crate) fn send_leave(&mut self, cx: &mut Context, leave: Arc<Notice>) {
+    pub(crate) fn send_leave(&mut self, cx: &mut Context, leave: Arc<AccessChange>) {
         let Some(attempt) = &mut self.own else { return };
         attempt.leave = Some(leave);
         cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
@@ -80,7 +80,7 @@ impl Leaves {
         cx: &mut Context,
         view: &View,
         from: NodeId,
-        leave: Arc<Notice>,
+        leave: Arc<AccessChange>,
         serial: u64,
     ) {
         if !view.contains(&from) || self.unstored.contains_key(&from) {
@@ -94,12 +94,12 @@ impl Leaves {
     }
 
     /// The leaves that belong into a snapshot, and are not yet in the access list.
-    pub(crate) fn unstored(&self) -> impl Iterator<Item = Arc<Notice>> + '_ {
+    pub(crate) fn unstored(&self) -> impl Iterator<Item = Arc<AccessChange>> + '_ {
         self.unstored.values().map(|(_, leave)| leave.clone())
     }
 
     /// Takes the leaves that the durable snapshot `serial` contains, if any.
-    pub(crate) fn take_stored(&mut self, serial: u64) -> Option<Vec<Arc<Notice>>> {
+    pub(crate) fn take_stored(&mut self, serial: u64) -> Option<Vec<Arc<AccessChange>>> {
         let (stored, unstored): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.unstored).into_iter().partition(|(_, (first, _))| *first <= serial);
         self.unstored = unstored;

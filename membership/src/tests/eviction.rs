@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::{Eviction, Grant, Notice, Role, WallTime};
+use chinwag_base::{AccessChange, Grant, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -14,10 +14,10 @@ fn converged(seed: u64, count: usize) -> Network {
     network.grow(count, s(5))
 }
 
-fn eviction(by: &Identity, of: usize) -> Arc<Notice> {
+fn eviction(by: &Identity, of: usize) -> Arc<AccessChange> {
     let eviction =
-        Eviction::by_admin(&by.keypair, by.grant.clone(), keypair(of).id(), identity(of, 1).name, NOW);
-    Arc::new(Notice::Eviction(eviction.unwrap()))
+        Removal::by_admin(&by.keypair, by.grant.clone(), keypair(of).id(), identity(of, 1).name, NOW);
+    Arc::new(AccessChange::Removal(eviction.unwrap()))
 }
 
 fn founder() -> Identity {
@@ -107,7 +107,7 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
     network.run(s(5));
     assert!(network.is_complete());
 
-    let kept = Arc::new(Notice::Grant(grant(&founder(), 3, Role::Member)));
+    let kept = Arc::new(AccessChange::Grant(grant(&founder(), 3, Role::Member)));
     network.handle(0, Input::Notices(vec![kept, eviction(&founder(), 1)]));
     network.run(s(5));
     assert_eq!([1, 3, 4].map(|n| network.state(2, n)), [None, Some(State::Alive), None]);
@@ -128,8 +128,8 @@ fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
     network.run(s(5));
     assert!(network.is_complete());
     // A refusal at admission contains only the eviction.
-    let by_root = Eviction::by_root(&root(), network.id(0), identity(0, 1).name, NOW);
-    network.handle(0, Input::Notices(vec![Arc::new(Notice::Eviction(by_root))]));
+    let by_root = Removal::by_root(&root(), network.id(0), identity(0, 1).name, NOW);
+    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Removal(by_root))]));
     assert_eq!([0, 1, 2].map(|n| evictions(&network, n)), [1, 0, 0]);
 }
 
@@ -138,16 +138,16 @@ fn a_forged_eviction_is_refused() {
     let mut network = converged(5, 3);
     let member = identity(1, 1);
     assert!(
-        Eviction::by_admin(&member.keypair, member.grant, network.id(2), identity(2, 1).name, NOW).is_err()
+        Removal::by_admin(&member.keypair, member.grant, network.id(2), identity(2, 1).name, NOW).is_err()
     );
-    let elsewhere = Eviction::by_root(&keypair(9), network.id(2), identity(2, 1).name, NOW);
+    let elsewhere = Removal::by_root(&keypair(9), network.id(2), identity(2, 1).name, NOW);
     let from = network.id(1);
-    let message = Message::Notices(vec![Arc::new(Notice::Eviction(elsewhere))]);
+    let message = Message::Notices(vec![Arc::new(AccessChange::Removal(elsewhere))]);
     network.handle(0, Input::Message { from, message });
     assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
     assert_eq!(network.state(0, 2), Some(State::Alive));
-    let by_root = Eviction::by_root(&root(), network.id(2), identity(2, 1).name, NOW);
-    network.handle(0, Input::Notices(vec![Arc::new(Notice::Eviction(by_root))]));
+    let by_root = Removal::by_root(&root(), network.id(2), identity(2, 1).name, NOW);
+    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Removal(by_root))]));
     network.run(ms(500));
     assert_eq!(network.state(1, 2), None, "the root evicts");
 }
@@ -176,7 +176,7 @@ fn an_expired_guest_is_removed_until_its_grant_is_extended() {
     set_wall_clock(&mut network, 4_000);
     assert!(network.is_complete(), "a clock that is set right admits it again");
     set_wall_clock(&mut network, 5_000);
-    network.handle(0, Input::Notices(vec![Arc::new(Notice::Grant(until(60_000)))]));
+    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Grant(until(60_000)))]));
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());
 }

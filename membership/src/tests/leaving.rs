@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::{Eviction, Grant, Notice, Role, WallTime};
+use chinwag_base::{AccessChange, Grant, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -14,7 +14,7 @@ fn leave(network: &mut Network, n: usize) {
 }
 
 fn has_left(network: &Network, n: usize) -> bool {
-    network.membership(n).eviction().is_some_and(Eviction::is_leave)
+    network.membership(n).eviction().is_some_and(Removal::is_leave)
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
     network.run(s(5));
     assert_eq!([0, 2].map(|n| network.state(1, n)), [None, Some(State::Alive)]);
 
-    let eviction = Eviction::by_root(&root(), network.id(0), admin.name, NOW);
-    network.handle(1, Input::Notices(vec![Arc::new(Notice::Eviction(eviction))]));
+    let eviction = Removal::by_root(&root(), network.id(0), admin.name, NOW);
+    network.handle(1, Input::Notices(vec![Arc::new(AccessChange::Removal(eviction))]));
     assert_eq!(network.state(1, 2), None);
 }
 
@@ -80,8 +80,8 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
 fn a_member_cannot_sign_the_leave_of_another() {
     let mut network = Network::converged(Profile::Lan, 4, 3, s(5));
     let victim = identity(2, 1);
-    let forged = Eviction::leave(&keypair(1), victim.grant, victim.name, NOW);
-    let message = Message::Notices(vec![Arc::new(Notice::Eviction(forged))]);
+    let forged = Removal::leave(&keypair(1), victim.grant, victim.name, NOW);
+    let message = Message::Notices(vec![Arc::new(AccessChange::Removal(forged))]);
     network.handle(0, Input::Message { from: network.id(1), message });
     assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
     network.run(s(1));

@@ -7,7 +7,9 @@ use crate::{
     AnnouncedState, Config, DialFailure, DisconnectCause, Event, Identity, Input, Membership, Message,
     Output, Profile, ReachResult, Record, Route, State, StoredMembers, Update,
 };
-use chinwag_base::{Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, Notice, OverlayId, Role};
+use chinwag_base::{
+    AccessChange, Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, OverlayId, Role,
+};
 pub(crate) use chinwag_world::World;
 use chinwag_world::{Due, Hosts};
 use rand::RngExt;
@@ -433,7 +435,7 @@ impl Network {
         if acceptor.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
             // Admission refuses the node, and shows an evicted one why.
             let eviction = acceptor.roll().grant(&shown).err().cloned();
-            let notices = eviction.map(|eviction| Arc::new(Notice::Eviction(eviction)));
+            let notices = eviction.map(|eviction| Arc::new(AccessChange::Removal(eviction)));
             self.handle(dialler, Input::Notices(notices.into_iter().collect()));
             let (peer, why) = (self.id(listener), DialFailure::Denied("evicted".into()));
             return self.handle(dialler, Input::DialFailed { peer, why });

@@ -7,7 +7,7 @@ use crate::io::Output;
 use crate::view::record::Record;
 use crate::view::snapshots::StoredMember;
 use crate::view::{View, merge};
-use chinwag_base::{Digest, Eviction, Exclusion, Grant, NodeId, Notice, Role, Roll, WallTime};
+use chinwag_base::{AccessChange, AccessList, Digest, Exclusion, Grant, NodeId, Removal, Role, WallTime};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,19 +16,19 @@ use std::time::Duration;
 pub(crate) struct Access {
     /// This node's grant as it was issued. The access list may have a better one.
     issued: Grant,
-    list: Roll,
+    list: AccessList,
     digest: Digest,
     wall: WallTime,
 }
 
 impl Access {
     /// The access list that consists of the `stored` changes.
-    pub(crate) fn new(issued: Grant, stored: &[Arc<Notice>]) -> Self {
-        let list = Roll::recovered(issued.overlay(), stored);
+    pub(crate) fn new(issued: Grant, stored: &[Arc<AccessChange>]) -> Self {
+        let list = AccessList::recovered(issued.overlay(), stored);
         Access { issued, digest: list.digest(), list, wall: WallTime::default() }
     }
 
-    pub(crate) fn list(&self) -> &Roll {
+    pub(crate) fn list(&self) -> &AccessList {
         &self.list
     }
 
@@ -43,7 +43,7 @@ impl Access {
     }
 
     /// The eviction or the leave of this node, if it is removed.
-    pub(crate) fn own_eviction(&self) -> Option<&Eviction> {
+    pub(crate) fn own_eviction(&self) -> Option<&Removal> {
         self.list.grant(&self.issued).err()
     }
 
@@ -72,9 +72,9 @@ impl Access {
 pub(crate) fn merge(
     cx: &mut Context,
     view: &mut View,
-    changes: &[Arc<Notice>],
-    on_new: impl FnOnce(&mut Context, &[Arc<Notice>]),
-) -> Option<Vec<Arc<Notice>>> {
+    changes: &[Arc<AccessChange>],
+    on_new: impl FnOnce(&mut Context, &[Arc<AccessChange>]),
+) -> Option<Vec<Arc<AccessChange>>> {
     let access = view.access_mut();
     let was_removed = access.own_eviction().is_some();
     let new = access.list.merge(cx.config().overlay, changes.iter().cloned()).ok()?;
@@ -93,7 +93,7 @@ pub(crate) fn merge(
 pub(crate) fn on_wall(cx: &mut Context, view: &mut View, wall: WallTime) {
     // The first reading removes the guests that expired before this process started, which is not worth an event.
     let emit_events = std::mem::replace(&mut view.access_mut().wall, wall) != WallTime::default();
-    review_members(cx, view, Roll::depends_on_time, emit_events);
+    review_members(cx, view, AccessList::depends_on_time, emit_events);
 }
 
 /// Derives a member's role again, after its record, the access list or the wall clock has changed.
@@ -114,7 +114,7 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
 fn review_members(
     cx: &mut Context,
     view: &mut View,
-    is_affected: impl Fn(&Roll, &Grant) -> bool,
+    is_affected: impl Fn(&AccessList, &Grant) -> bool,
     emit_events: bool,
 ) {
     let me = cx.me();

@@ -12,7 +12,9 @@ use crate::view::rumour::{self, SelfDecision};
 use crate::view::version::{State, Version};
 use crate::view::{View, merge};
 use chinwag_base::limits::ADDRESSES_MAX;
-use chinwag_base::{Address, Eviction, Grant, Incarnation, Lane, Moment, NodeId, Notice, Tags, WallTime};
+use chinwag_base::{
+    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Removal, Tags, WallTime,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -255,8 +257,8 @@ impl LocalMember {
         self.stall_mean
     }
 
-    pub(crate) fn sign_leave(&self, at: WallTime) -> Arc<Notice> {
+    pub(crate) fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         let Identity { keypair, grant, name, .. } = &self.identity;
-        Arc::new(Notice::Eviction(Eviction::leave(keypair, grant.clone(), name.clone(), at)))
+        Arc::new(AccessChange::Removal(Removal::leave(keypair, grant.clone(), name.clone(), at)))
     }
 }

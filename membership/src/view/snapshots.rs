@@ -9,7 +9,7 @@ use crate::io::Output;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::record::Record;
-use chinwag_base::{Moment, Notice};
+use chinwag_base::{AccessChange, Moment};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct StoredMembers {
     /// The other members, and the former ones. The access list and the wall clock decide which are which.
     pub members: Vec<StoredMember>,
     /// The changes that make up the access list.
-    pub notices: Vec<Arc<Notice>>,
+    pub notices: Vec<Arc<AccessChange>>,
     /// Whether members may be missing, because no peer has sent its view yet.
     pub is_partial: bool,
 }
@@ -53,7 +53,12 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     /// Takes a snapshot now. It includes `leaves`, which enter the access list only once they are durable.
-    pub(crate) fn store(&mut self, cx: &mut Context, view: &View, leaves: impl Iterator<Item = Arc<Notice>>) {
+    pub(crate) fn store(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        leaves: impl Iterator<Item = Arc<AccessChange>>,
+    ) {
         let others = view.iter().filter(|(id, _)| **id != cx.me());
         let members = others
             .map(|(_, entry)| (entry.record(), entry.offline_for(cx.now()).unwrap_or_default()))
@@ -61,7 +66,7 @@ impl Snapshots {
             .map(|(record, offline_for)| StoredMember { record: record.clone(), offline_for });
         let members = Arc::new(StoredMembers {
             members: members.collect(),
-            notices: view.access().list().notices().cloned().chain(leaves).collect(),
+            notices: view.access().list().changes().cloned().chain(leaves).collect(),
             is_partial: view.is_partial(),
         });
         self.serial += 1;
@@ -71,7 +76,12 @@ impl Snapshots {
     }
 
     /// Takes the scheduled snapshot now, because the process is about to exit.
-    pub(crate) fn flush(&mut self, cx: &mut Context, view: &View, leaves: impl Iterator<Item = Arc<Notice>>) {
+    pub(crate) fn flush(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        leaves: impl Iterator<Item = Arc<AccessChange>>,
+    ) {
         if cx.is_timer_set(Timer::Snapshot) {
             self.store(cx, view, leaves);
         }

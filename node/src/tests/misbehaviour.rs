@@ -1,8 +1,8 @@
 //! Members that misbehave, with real keys and frames.
 
 use super::*;
-use chinwag_base::limits::QUICK_LIVES_MAX;
-use chinwag_base::{Digest, Eviction, Notice, ReplicaId, Value};
+use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
+use chinwag_base::{AccessChange, Digest, Removal, ReplicaId, Value};
 use chinwag_crdt::{Clock, Dots, Effect, Extent, Hlc, Part, Promise, Slice};
 use chinwag_gossip::{Message, Report, Summary};
 use chinwag_membership::{Record, Update};
@@ -64,7 +64,7 @@ impl World {
         self.node(id).membership().records().find(|record| record.id() == id).unwrap().clone()
     }
 
-    pub(super) fn change_access(&mut self, at: NodeId, notice: Notice) {
+    pub(super) fn change_access(&mut self, at: NodeId, notice: AccessChange) {
         self.input(at, Membership::Notices(vec![Arc::new(notice)]));
         self.run(S);
     }
@@ -72,7 +72,7 @@ impl World {
     pub(super) fn evict(&mut self, at: NodeId, node: NodeId) {
         self.change_access(
             at,
-            Notice::Eviction(Eviction::by_root(&self.root, node, "x".parse().unwrap(), WALL)),
+            AccessChange::Removal(Removal::by_root(&self.root, node, "x".parse().unwrap(), WALL)),
         );
         self.input(at, Input::Disconnected { peer: node, reason: DisconnectCause::Local });
     }
@@ -157,7 +157,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
     // A promised clock has none.
     let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
-    (0..=QUICK_LIVES_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
+    (0..=UNTHROTTLED_GENERATIONS_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
     world.send_false_state(a, attacker, clock, cells);
     assert!(world.node(b).gossip().replica().clock().covers(dot(b, 1_000, 1)));
     world.run(60 * S);
@@ -172,7 +172,7 @@ fn a_void_grant_in_a_record_gives_no_rights() {
     let (mut world, a, b) = overlay();
     let (stolen, reader) = (keypair(8), keypair(9).id());
     let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
-    world.change_access(a, Notice::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
+    world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
     world.evict(a, stolen.id());
     world.admit(a, reader, Role::Reader);
     world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
@@ -198,7 +198,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
         let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
         let old = world.record_of(b).grant().clone();
         world.connect(a, b);
-        world.change_access(a, Notice::Grant(Grant::by_root(&world.root, b, Role::Member)));
+        world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, b, Role::Member)));
         // The grant is the last field of a record.
         use chinwag_base::codec::{decode, encode};
         let valid = world.record_of(b);

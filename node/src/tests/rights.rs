@@ -2,7 +2,7 @@
 
 use super::misbehaviour::{S, dot, entry, overlay};
 use super::*;
-use chinwag_base::Notice;
+use chinwag_base::AccessChange;
 
 /// The wall clock when the guests' grants of these tests have ended.
 const END: WallTime = WallTime::from_unix_ms(WALL.unix_ms() + 3_600_000);
@@ -46,7 +46,7 @@ fn the_role_of_an_open_connection_follows_its_grants() {
         world.read_key(a, &key).is_some()
     };
     assert!(!may_write(&mut world));
-    world.change_access(a, Notice::Grant(world.guest_grant(peer, Role::Member)));
+    world.change_access(a, AccessChange::Grant(world.guest_grant(peer, Role::Member)));
     assert!(may_write(&mut world));
     world.input(a, Input::Wall(END));
     assert!(!may_write(&mut world) && world.closed.is_empty(), "it is still a reader");
@@ -57,8 +57,8 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     let (mut world, a, absent) = overlay();
     let guest = world.join_as(3, Role::Reader, Recovered::default());
     world.connect(a, guest);
-    world.change_access(a, Notice::Grant(world.grants[&guest].clone()));
-    world.change_access(a, Notice::Grant(world.guest_grant(guest, Role::Member)));
+    world.change_access(a, AccessChange::Grant(world.grants[&guest].clone()));
+    world.change_access(a, AccessChange::Grant(world.guest_grant(guest, Role::Member)));
     world.run(3 * S);
     // The log keeps entries for a member that is down.
     let host = world.hosts.host_of(&absent).unwrap();
@@ -80,7 +80,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
         |record: &Arc<_>| chinwag_membership::StoredMember { record: Arc::clone(record), offline_for: S };
     let members = chinwag_membership::StoredMembers {
         members: known.records().filter(|record| record.id() != absent).map(record).collect(),
-        notices: known.roll().notices().cloned().collect(),
+        notices: known.roll().changes().cloned().collect(),
         is_partial: false,
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });

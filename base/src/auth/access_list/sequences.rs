@@ -2,8 +2,8 @@
 //!
 //! Each state is checked before, at and after the end of each guest's grant, so a clock that is set back is covered too.
 
-use super::{Exclusion, Notice, Roll};
-use crate::{Eviction, Grant, Keypair, Role, WallTime};
+use super::{AccessChange, AccessList, Exclusion};
+use crate::{Grant, Keypair, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const STEPS_MAX: usize = 4;
@@ -21,9 +21,9 @@ const TIMES: [u64; 5] = [0, 9, 10, 20, 30];
 /// Everything that may be signed about one key of the machine.
 struct Signed {
     invited: (Terms, Grant),
-    grants: Vec<(Terms, Arc<Notice>)>,
-    eviction: Arc<Notice>,
-    leave: Arc<Notice>,
+    grants: Vec<(Terms, Arc<AccessChange>)>,
+    eviction: Arc<AccessChange>,
+    leave: Arc<AccessChange>,
 }
 
 impl Signed {
@@ -34,12 +34,12 @@ impl Signed {
             Grant::by_admin(&admin, &own, key.id(), role, end.map(WallTime::from_unix_ms)).unwrap()
         };
         let (name, at) = (|| "laptop".parse().unwrap(), WallTime::from_unix_ms(0));
-        let eviction = Eviction::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
+        let eviction = Removal::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
         Signed {
             invited: (invited, grant(invited)),
-            grants: GRANTED.map(|terms| (terms, Arc::new(Notice::Grant(grant(terms))))).into(),
-            eviction: Arc::new(Notice::Eviction(eviction)),
-            leave: Arc::new(Notice::Eviction(Eviction::leave(&key, grant(invited), name(), at))),
+            grants: GRANTED.map(|terms| (terms, Arc::new(AccessChange::Grant(grant(terms))))).into(),
+            eviction: Arc::new(AccessChange::Removal(eviction)),
+            leave: Arc::new(AccessChange::Removal(Removal::leave(&key, grant(invited), name(), at))),
         }
     }
 }
@@ -63,10 +63,10 @@ impl Model {
 }
 
 /// `models` has one entry per key that the machine has had; the last is its present one. Returns the number of states.
-fn explore(keys: &[Signed], roll: &Roll, models: &[Model], steps: usize) -> usize {
+fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -> usize {
     for (signed, model) in keys.iter().zip(models) {
         for now in TIMES {
-            let rights = roll.rights(&signed.invited.1, WallTime::from_unix_ms(now));
+            let rights = list.rights(&signed.invited.1, WallTime::from_unix_ms(now));
             assert_eq!(rights.ok().map(Grant::role), model.role(now), "at {now}: {models:?}");
             assert_eq!(matches!(rights, Err(Exclusion::Removed(_))), model.is_removed, "{models:?}");
         }
@@ -75,18 +75,18 @@ fn explore(keys: &[Signed], roll: &Roll, models: &[Model], steps: usize) -> usiz
         return 1;
     }
     let signed = &keys[models.len() - 1];
-    let grants = signed.grants.iter().map(|(terms, notice)| (Some(*terms), notice));
+    let grants = signed.grants.iter().map(|(terms, change)| (Some(*terms), change));
     let mut states = 1;
-    for (granted, notice) in grants.chain([(None, &signed.eviction), (None, &signed.leave)]) {
-        let (mut roll, mut models) = (roll.clone(), models.to_vec());
-        roll.merge(signed.invited.1.overlay(), [notice.clone()]).unwrap();
+    for (granted, change) in grants.chain([(None, &signed.eviction), (None, &signed.leave)]) {
+        let (mut list, mut models) = (list.clone(), models.to_vec());
+        list.merge(signed.invited.1.overlay(), [change.clone()]).unwrap();
         let model = models.last_mut().unwrap();
         model.grants.extend(granted);
         model.is_removed |= granted.is_none();
-        states += explore(keys, &roll, &models, steps + 1);
+        states += explore(keys, &list, &models, steps + 1);
     }
     let rejoined = [models, &[Model::invited(&keys[models.len()])]].concat();
-    states + explore(keys, roll, &rejoined, steps + 1)
+    states + explore(keys, list, &rejoined, steps + 1)
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_nodes_role_is_the_highest_of_its_valid_grants_until_it_is_removed() {
     for first in [(Role::Reader, None), (Role::Member, Some(20))] {
         let invited = |n| if n == 0 { first } else { (Role::Reader, Some(10)) };
         let keys: Vec<Signed> = (0..=STEPS_MAX as u8).map(|n| Signed::about(n, invited(n))).collect();
-        let states = explore(&keys, &Roll::default(), &[Model::invited(&keys[0])], 0);
+        let states = explore(&keys, &AccessList::default(), &[Model::invited(&keys[0])], 0);
         assert_eq!(states, 1 + 8 + 64 + 512 + 4_096);
     }
 }

@@ -6,7 +6,7 @@ use crate::events::{LogEvent, Reporter};
 use crate::net::nat::{ExternalAddresses, Mapper};
 use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
-use chinwag_base::{Address, Lane, Moment, NodeId, Notice};
+use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId};
 use chinwag_membership::{DisconnectCause, Input as Membership, Route};
 use chinwag_node::Input;
 use chinwag_os::{clock, lock};
@@ -109,7 +109,7 @@ impl Connections {
             NetEvent::DialFailed { peer, why } => {
                 let mut inputs = Vec::new();
                 if let DialFailure::Evicted(eviction) = &why {
-                    let eviction = Notice::Eviction((**eviction).clone());
+                    let eviction = AccessChange::Removal((**eviction).clone());
                     inputs.push(Membership::Notices(vec![Arc::new(eviction)]).into());
                 }
                 inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());

@@ -18,7 +18,7 @@ use crate::events::history::Recorder;
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
 use chinwag_base::limits::TASK_STUCK_MS;
-use chinwag_base::{Core, Generation, Lane, Moment, Notice, RequestId};
+use chinwag_base::{AccessChange, Core, Generation, Lane, Moment, RequestId};
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::Input as Membership;
 use chinwag_node::{Input, Node, Output, Reply};
@@ -430,8 +430,8 @@ impl Driver {
             }
             Output::AccessChanged(notices) => {
                 let roll = self.node.membership().roll();
-                let evicts = |notice: &Arc<Notice>| {
-                    matches!(**notice, Notice::Eviction(_))
+                let evicts = |notice: &Arc<AccessChange>| {
+                    matches!(**notice, AccessChange::Removal(_))
                         && !notice.is_leave()
                         && roll.eviction(&notice.node()).is_some()
                 };

@@ -4,7 +4,7 @@ use super::hidden::Hidden;
 use crate::events::names::Names;
 use crate::store::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
-use chinwag_base::limits::CHANGE_WAS_BYTES_MAX;
+use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::{Kind, Read, Replica};
 use chinwag_gossip::Path;
@@ -93,7 +93,7 @@ fn convert(
         From::Enabled => vec![AppliedOp::Enable {}],
         From::NoEffect => return Vec::new(),
     };
-    let mut budget = CHANGE_WAS_BYTES_MAX;
+    let mut budget = CHANGE_OLD_VALUES_BYTES_MAX;
     was.retain(|value| {
         let fits = value.as_bytes().len() <= budget;
         budget = if fits { budget - value.as_bytes().len() } else { 0 };

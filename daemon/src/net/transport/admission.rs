@@ -14,7 +14,7 @@
 //! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::auth::invite`]).
 
 use chinwag_base::{
-    Eviction, Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, WallTime,
+    Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, Removal, WallTime,
 };
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -115,7 +115,7 @@ pub trait Admission: Send + Sync + 'static {
     /// The wall clock.
     fn now(&self) -> WallTime;
     /// The eviction that voids this grant, as a proof for the refused peer.
-    fn eviction(&self, shown: &Grant) -> Option<Box<Eviction>>;
+    fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;
     /// Checks the credential of `peer`, whose key the transport has proved. Listeners check diallers, and diallers check
     /// listeners, which always show a grant. An invite is durably redeemed before this resolves.
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>>;

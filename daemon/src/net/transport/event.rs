@@ -1,7 +1,7 @@
 //! The events that the network delivers to the driver.
 
 use super::admission::RefusalReason;
-use chinwag_base::{Address, Eviction, Grant, Lane, NodeId};
+use chinwag_base::{Address, Grant, Lane, NodeId, Removal};
 use chinwag_membership::Route;
 
 /// Why a connection ended.
@@ -50,7 +50,7 @@ pub enum DialFailure {
     Denied(RefusalReason),
     /// The peer answered with the proof that this node, or an admin behind its grant, is evicted.
     #[error("the node was evicted from the overlay")]
-    Evicted(Box<Eviction>),
+    Evicted(Box<Removal>),
     /// Another node answered at these addresses.
     #[error("another node answered: {0}")]
     WrongPeer(NodeId),

@@ -9,7 +9,7 @@ use super::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use super::clocks::ClockReading;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
-use chinwag_base::{Eviction, Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WallTime};
+use chinwag_base::{Grant, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Removal, WallTime};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
 use serde::de::DeserializeOwned;
@@ -49,7 +49,7 @@ impl Hello {
 pub(super) enum Answer {
     Welcome { version: u16, instance: u64, grant: Box<Grant>, issued: Option<Box<Issued>>, wall: WallTime },
     Refused(RefusalReason),
-    Evicted(Box<Eviction>),
+    Evicted(Box<Removal>),
 }
 
 /// The result of a successful exchange with a member.

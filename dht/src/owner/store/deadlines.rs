@@ -2,7 +2,7 @@
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use chinwag_base::limits::TOMBSTONE_LIFE_MS;
+use chinwag_base::limits::TOMBSTONE_TTL_MS;
 use chinwag_base::{Uptime, WallTime};
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Deadlines {
         if is_hidden || entry.is_tombstone() {
             set(&mut self.retained, (entry.retention.end(), id), is_present);
         }
-        if entry.is_tombstone() && entry.retention.ttl_ms > TOMBSTONE_LIFE_MS {
+        if entry.is_tombstone() && entry.retention.ttl_ms > TOMBSTONE_TTL_MS {
             set(&mut self.unsynced, (entry.retention.since, id), is_present);
         }
     }

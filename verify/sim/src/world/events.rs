@@ -190,7 +190,7 @@ impl World {
             ("STAGED_BYTES_MAX", gossip.queued_bytes(), limits::STAGED_BYTES_MAX + limits::COMMIT_BYTES_MAX),
             ("WAITS_MAX", gossip.open_waits(), limits::WAITS_MAX),
             ("log_bytes", gossip.replica().log_bytes(), self.plan.state.log_bytes),
-            ("DOOMED_DOTS_MAX", gossip.replica().doomed(), limits::DOOMED_DOTS_MAX),
+            ("DOOMED_DOTS_MAX", gossip.replica().doomed(), limits::PENDING_REMOVALS_MAX),
             ("STATE_BYTES_MAX", gossip.replica().state_bytes(), 2 * limits::STATE_BYTES_MAX),
             ("DHT_OPERATIONS_MAX", dht.open_requests(), limits::DHT_OPERATIONS_MAX),
             ("RECORDS_MAX", usage.records, limits::RECORDS_MAX),

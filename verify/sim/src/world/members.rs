@@ -5,7 +5,7 @@
 use super::World;
 use super::machine::{FOUNDER, Open, grant_by_founder};
 use crate::observation::{Damage, Fact, Host};
-use chinwag_base::{Eviction, Notice, RequestId, Role, Roll};
+use chinwag_base::{AccessChange, AccessList, Removal, RequestId, Role};
 use chinwag_node::{Input, LeaveError, Left};
 use rand::RngExt;
 use std::sync::Arc;
@@ -123,9 +123,12 @@ impl World {
         }
         let (admin, gone) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
         let (node, name, at) = (gone.keypair.id(), gone.name.clone(), admin.wall(self.now));
-        let eviction = Eviction::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
+        let eviction = Removal::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
         let eviction = eviction.expect("an eviction, because the founder is an admin");
-        self.give(FOUNDER, chinwag_membership::Input::Notices(vec![Arc::new(Notice::Eviction(eviction))]));
+        self.give(
+            FOUNDER,
+            chinwag_membership::Input::Notices(vec![Arc::new(AccessChange::Removal(eviction))]),
+        );
     }
 
     /// The founder gives a host the role of a member, if its own process exists.
@@ -135,7 +138,7 @@ impl World {
         // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
         let first = until.map(|_| self.machines[host.index()].grant.clone());
         let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
-        let notices = grants.map(|grant| Arc::new(Notice::Grant(grant))).collect();
+        let notices = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
         self.give(FOUNDER, chinwag_membership::Input::Notices(notices));
     }
 
@@ -152,7 +155,7 @@ impl World {
     }
 
     /// Reports the evictions in a host's roll, and closes its connections to these nodes.
-    pub(super) fn follow_roll(&mut self, host: Host, roll: &Roll) {
+    pub(super) fn follow_roll(&mut self, host: Host, roll: &AccessList) {
         for about in self.hosts() {
             if !roll.admits(&self.machines[about.index()].grant) {
                 self.observe(Fact::Evicted { host, about });

@@ -8,7 +8,7 @@ use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::handler::Substream;
 use crate::net::transport::{Inbox, NetEvent, Network, NetworkConfig, start};
 use chinwag_base::auth::invite::Secret;
-use chinwag_base::{Address, Eviction, Grant, Keypair, Lane, NodeId, OverlayId, Role, WallTime};
+use chinwag_base::{Address, Grant, Keypair, Lane, NodeId, OverlayId, Removal, Role, WallTime};
 use chinwag_crdt::Verifier;
 use futures::future::BoxFuture;
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
@@ -80,8 +80,8 @@ impl Admission for FakeAdmission {
         NOW
     }
 
-    fn eviction(&self, shown: &Grant) -> Option<Box<Eviction>> {
-        Some(Box::new(Eviction::by_root(&root(), shown.node(), "gone".parse().unwrap(), NOW)))
+    fn eviction(&self, shown: &Grant) -> Option<Box<Removal>> {
+        Some(Box::new(Removal::by_root(&root(), shown.node(), "gone".parse().unwrap(), NOW)))
     }
 
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {

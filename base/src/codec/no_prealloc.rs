@@ -12,27 +12,27 @@ use serde::de::{
 use std::fmt;
 
 /// Wraps a value, or a part of the deserializer.
-pub(super) struct Wary<T>(pub(super) T);
+pub(super) struct NoPrealloc<T>(pub(super) T);
 
-impl<'de, T: DeserializeOwned> Deserialize<'de> for Wary<T> {
+impl<'de, T: DeserializeOwned> Deserialize<'de> for NoPrealloc<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        T::deserialize(Wary(deserializer)).map(Wary)
+        T::deserialize(NoPrealloc(deserializer)).map(NoPrealloc)
     }
 }
 
 /// Methods that forward a visitor.
-macro_rules! pass_on {
+macro_rules! forward {
     ($($method:ident($($name:ident: $type:ty),*) => $inner:ident;)*) => {
         $(fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            self.0.$inner($($name,)* Wary(visitor))
+            self.0.$inner($($name,)* NoPrealloc(visitor))
         })*
     };
 }
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Wary<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for NoPrealloc<D> {
     type Error = D::Error;
 
-    pass_on! {
+    forward! {
         deserialize_any() => deserialize_any;
         deserialize_bool() => deserialize_bool;
         deserialize_i8() => deserialize_i8;
@@ -80,7 +80,7 @@ macro_rules! values {
     };
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for Wary<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for NoPrealloc<V> {
     type Value = V::Value;
 
     values! {
@@ -119,66 +119,66 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Wary<V> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
-        self.0.visit_some(Wary(inner))
+        self.0.visit_some(NoPrealloc(inner))
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
-        self.0.visit_newtype_struct(Wary(inner))
+        self.0.visit_newtype_struct(NoPrealloc(inner))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<V::Value, A::Error> {
-        self.0.visit_seq(Wary(seq))
+        self.0.visit_seq(NoPrealloc(seq))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<V::Value, A::Error> {
-        self.0.visit_map(Wary(map))
+        self.0.visit_map(NoPrealloc(map))
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
-        self.0.visit_enum(Wary(variant))
+        self.0.visit_enum(NoPrealloc(variant))
     }
 }
 
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Wary<S> {
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for NoPrealloc<S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<S::Value, D::Error> {
-        self.0.deserialize(Wary(deserializer))
+        self.0.deserialize(NoPrealloc(deserializer))
     }
 }
 
 // Neither of these gives a size hint, which is the purpose of this module.
 
-impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Wary<A> {
+impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for NoPrealloc<A> {
     type Error = A::Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_element_seed(Wary(seed))
+        self.0.next_element_seed(NoPrealloc(seed))
     }
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Wary<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for NoPrealloc<A> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_key_seed(Wary(seed))
+        self.0.next_key_seed(NoPrealloc(seed))
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        self.0.next_value_seed(Wary(seed))
+        self.0.next_value_seed(NoPrealloc(seed))
     }
 }
 
-impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Wary<A> {
+impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for NoPrealloc<A> {
     type Error = A::Error;
-    type Variant = Wary<A::Variant>;
+    type Variant = NoPrealloc<A::Variant>;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self::Variant), A::Error> {
-        self.0.variant_seed(Wary(seed)).map(|(value, variant)| (value, Wary(variant)))
+        self.0.variant_seed(NoPrealloc(seed)).map(|(value, variant)| (value, NoPrealloc(variant)))
     }
 }
 
-impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Wary<A> {
+impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for NoPrealloc<A> {
     type Error = A::Error;
 
     fn unit_variant(self) -> Result<(), A::Error> {
@@ -186,11 +186,11 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Wary<A> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, A::Error> {
-        self.0.newtype_variant_seed(Wary(seed))
+        self.0.newtype_variant_seed(NoPrealloc(seed))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
-        self.0.tuple_variant(len, Wary(visitor))
+        self.0.tuple_variant(len, NoPrealloc(visitor))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -198,6 +198,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Wary<A> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, A::Error> {
-        self.0.struct_variant(fields, Wary(visitor))
+        self.0.struct_variant(fields, NoPrealloc(visitor))
     }
 }
