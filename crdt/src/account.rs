@@ -3,8 +3,8 @@
 //! The digest of the state is the sum of one term per live dot, run, floor and doomed dot. A change adds and
 //! subtracts terms, so its cost does not depend on how large the state is.
 
+use crate::compact_dot::{Mark, Writer, Writers};
 use crate::lease::LeaseChange;
-use crate::mark::{Mark, Writer, Writers};
 use crate::{Dot, Run};
 use chinwag_base::{Digest, Key, ReplicaId};
 

@@ -18,8 +18,8 @@
 //! the same). Only the writer itself can detect this. It refuses the entry at first, skips these dots
 //! ([`Replica::skip_to`]), and accepts it then.
 
-use crate::whole::{Part, Promise, Slice};
-use crate::{Bundle, Dot, Entry, Refusal, Replica};
+use crate::transfer::{Promise, Slice};
+use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
 };

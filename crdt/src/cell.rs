@@ -370,7 +370,7 @@ struct Gone {
 mod tests {
     use super::*;
     use crate::Replica;
-    use crate::mark::Mark;
+    use crate::compact_dot::Mark;
     use crate::register::Stored;
     use crate::tests::world::{NOON, replica_id, set};
 

@@ -6,7 +6,7 @@
 //! The check is *local*: it uses this replica's state. Two disconnected replicas may both find the condition true, and
 //! both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a minority couldn't write.
 
-use crate::map::Place;
+use crate::preview::Subtree;
 use crate::{Cell, Kind, OpError, Read};
 use chinwag_base::{Digest, Key, Value};
 use serde::{Deserialize, Serialize};
@@ -53,20 +53,20 @@ impl Condition {
     ///
     /// # Errors
     /// [`OpError::Unmet`], with the actual content.
-    pub(crate) fn check(&self, key: &Key, place: &Place) -> Result<(), OpError> {
+    pub(crate) fn check(&self, key: &Key, subtree: &Subtree) -> Result<(), OpError> {
         let holds = match self {
-            Condition::Absent => place.kinds().is_empty(),
+            Condition::Absent => subtree.kinds().is_empty(),
             Condition::Value(value) => {
-                let register = &place.cell.register;
-                let only_register = place.kinds() == [Kind::Register] && !register.has_siblings();
+                let register = &subtree.cell.register;
+                let only_register = subtree.kinds() == [Kind::Register] && !register.has_siblings();
                 only_register && register.winner().is_some_and(|it| it.value == *value)
             }
-            Condition::Version(version) => place.version(key) == Some(*version),
+            Condition::Version(version) => subtree.version(key) == Some(*version),
         };
         if holds {
             return Ok(());
         }
-        Err(OpError::Unmet { key: key.clone(), found: place.found(), version: place.version(key) })
+        Err(OpError::Unmet { key: key.clone(), found: subtree.found(), version: subtree.version(key) })
     }
 }
 

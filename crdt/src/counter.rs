@@ -12,7 +12,7 @@
 //! (start, last), and merging takes the maximum: commutative, associative, idempotent.
 
 use crate::account::{Account, Item};
-use crate::mark::Writer;
+use crate::compact_dot::Writer;
 use crate::read::Read;
 use crate::{Dot, Run};
 use chinwag_base::{Digest, Key, ReplicaId};

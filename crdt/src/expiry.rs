@@ -1,9 +1,11 @@
 //! Which of the visible values under a key expire, and when.
 
 use crate::lease::Terms;
-use crate::{Cell, Dot, Kind, Lease, Replica};
-use chinwag_base::{Key, Value};
+use crate::{Cell, Dot, Kind, Lease, LeaseAges, Read, Replica};
+use chinwag_base::{Digest, Key, Uptime, Value, WallTime};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// A register's value, a set's element or a flag that has a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +29,42 @@ impl Replica {
         let terms = self.store().terms();
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         cells.flat_map(|(key, cell)| of_cell(key, &terms.shown(key, cell), terms)).collect()
+    }
+
+    /// How old the leases are, to be stored for the next process.
+    pub fn lease_ages(&self) -> LeaseAges {
+        self.store().terms().ages()
+    }
+
+    /// The visible content of one cell, without the fields beneath it, and whether the cell has hidden values too.
+    pub fn visible_cell(&self, key: &Key) -> (Option<Read>, bool) {
+        let shown = self.store().shown(key);
+        (shown.read(), matches!(shown, Cow::Owned(_)))
+    }
+
+    /// The digest of one cell, including its hidden values.
+    pub fn cell_digest(&self, key: &Key) -> Digest {
+        self.store().cell(key).sum
+    }
+
+    /// When the next lease ends by the wall clock.
+    pub fn next_expiry(&self) -> Option<WallTime> {
+        self.store().terms().next_expiry()
+    }
+
+    /// When the ttl of the next lease elapses.
+    pub fn next_due(&self) -> Option<Uptime> {
+        self.store().terms().next_due()
+    }
+
+    /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
+    pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
+        self.store().terms().expired()
+    }
+
+    /// Writes with leases that last as long as their writers' process lives, by writer.
+    pub fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
+        self.store().terms().lent_for_life()
     }
 }
 

@@ -6,7 +6,7 @@
 
 use crate::Dot;
 use crate::account::{Account, Item};
-use crate::mark::Mark;
+use crate::compact_dot::Mark;
 use chinwag_base::{Digest, Key};
 
 /// Sorted. More than one dot only after concurrent enables.

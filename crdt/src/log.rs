@@ -3,7 +3,7 @@
 //! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them ([`Log::cut`]); a peer
 //! that requests an entry of a dropped one receives whole cells instead.
 
-use crate::{Bundle, Dot, Entry};
+use crate::{Bundle, Dot, Entry, Replica};
 use chinwag_base::ReplicaId;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -154,6 +154,58 @@ impl Log {
         let found =
             self.entries.get(&replica).into_iter().flat_map(move |shelf| shelf.range(counters.clone()));
         found.filter_map(move |(counter, bundle)| bundle.entry(Dot::new(replica, counter)))
+    }
+}
+
+/// Reading the log.
+impl Replica {
+    /// The applied entry with this dot, if it is still in the log.
+    pub fn entry(&self, dot: Dot) -> Option<&Arc<Entry>> {
+        self.log().get(dot)
+    }
+
+    /// The bundle of an applied entry, if it is still in the log and may be sent to other members.
+    pub fn bundle(&self, dot: Dot) -> Option<&Arc<Bundle>> {
+        self.log().bundle(dot).filter(|bundle| bundle.is_signed())
+    }
+
+    /// The applied entries of one replica within a range of counters, ascending, as far as they are still in the log.
+    pub fn entries(
+        &self,
+        replica: ReplicaId,
+        counters: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = &Arc<Entry>> {
+        self.log().range(replica, counters)
+    }
+
+    /// The position of the latest log row; 0 before the first.
+    pub fn position(&self) -> u64 {
+        self.log().last()
+    }
+
+    /// Number of entries, and of steps of cell transfers, that were applied since the checkpoint that this process started with.
+    pub fn logged(&self) -> u64 {
+        self.log().logged()
+    }
+
+    /// The log entries after a position, in order, each with the position of its row.
+    pub fn logged_after(&self, position: u64) -> impl Iterator<Item = (u64, Dot)> + '_ {
+        self.log().after(position)
+    }
+
+    /// The position up to which the log has been truncated.
+    pub fn log_floor(&self) -> u64 {
+        self.log().floor()
+    }
+
+    /// Number of entries in the log.
+    pub fn log_len(&self) -> usize {
+        self.log().len()
+    }
+
+    /// Estimated memory of the log in bytes. It shares values with the cells.
+    pub fn log_bytes(&self) -> usize {
+        self.log().bytes()
     }
 }
 

@@ -4,7 +4,7 @@
 //! one dot unless writes were concurrent.
 
 use crate::account::{Account, Item};
-use crate::mark::Mark;
+use crate::compact_dot::Mark;
 use crate::read::{Read, Sibling};
 use crate::{Dot, Hlc};
 use chinwag_base::{Digest, Key, Value};

@@ -13,25 +13,21 @@
 use crate::audit::Audit;
 use crate::lease::{LeaseAges, some_of};
 use crate::log::Log;
-use crate::map::Preview;
 use crate::op::Plan;
-use crate::set::Set;
+use crate::preview::Preview;
 use crate::staging::Staging;
 use crate::store::{CellStore, Stock};
-use crate::whole::{Checkpoint, Extent, Promise, Row, Session, Slice};
+use crate::transfer::{Extent, Promise, Session, Slice};
 use crate::{
-    Bundle, Change, Clock, Dot, Effect, Entry, Hlc, HlcClock, Lease, Lent, Op, OpError, Outcome, Read,
-    Refusal, Replaced, Signer, Term, What,
+    Bundle, Change, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Op, OpError, Outcome, Read,
+    Refusal, Replaced, Row, Signer, What,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
     STATE_BYTES_MAX,
 };
-use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, Value, WallTime};
-use std::borrow::Cow;
-use std::ops::RangeInclusive;
+use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 /// All keys, as seen by one process life of one node.
 ///
@@ -167,31 +163,8 @@ impl Replica {
         wall: WallTime,
         dots: &mut Vec<Dot>,
     ) -> Result<Outcome, OpError> {
-        let (conditions, term, bare) = op.unfold();
-        let key = bare.key();
         let (dot, now) = (Dot::new(self.me, self.next), self.hlc.now(wall));
-        let mut preview = self.preview();
-        for condition in conditions {
-            condition.check(key, &preview.place(key))?;
-        }
-        let mut outcome = Outcome::Done;
-        let plans = match (bare, bare.kind()) {
-            (Op::Delete { kind, .. }, _) if term.is_none() => preview.plan_delete(key, *kind)?,
-            (_, Some(wanted)) => {
-                preview.check_place(key, wanted)?;
-                let shown = preview.shown(key);
-                let (mut effect, mut removed) = bare.plan(&shown, dot)?;
-                outcome = bare.outcome(&shown);
-                if let Some(term) = term {
-                    effect = lend(key, &effect, term, now)?;
-                }
-                removed.extend(preview.hidden_in_the_way(bare).iter());
-                let mut plans = vec![(key.clone(), (effect, removed))];
-                plans.extend(preview.plan_way(key));
-                plans
-            }
-            _ => return Err(OpError::NotForATime { key: key.clone() }),
-        };
+        let (plans, outcome) = self.preview().plan(op, dot, now)?;
         let len = dots.len() + plans.len();
         if len > BATCH_OPS_MAX {
             return Err(OpError::BatchTooLong { len });
@@ -355,16 +328,6 @@ impl Replica {
         }
         self.cells.alter(&entry.key, |cell, account| cell.apply(entry, is_doomed, account))
     }
-}
-
-/// The same effect with a lease.
-fn lend(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
-    let lent = Lent::of(effect).ok_or_else(|| OpError::NotForATime { key: key.clone() })?;
-    let lease = match term {
-        Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
-        Term::Life => Lease::Life,
-    };
-    Ok(Effect::Lend { lent, lease })
 }
 
 /// Receiving whole cells. (The module `join` explains it.)
@@ -607,11 +570,6 @@ impl Replica {
         self.cells.terms_mut().pass_uptime(uptime);
     }
 
-    /// How old the leases are, to be stored for the next process.
-    pub fn lease_ages(&self) -> LeaseAges {
-        self.cells.terms().ages()
-    }
-
     /// Restores the uptime and the ages of the recovered leases, at the end of start-up.
     pub fn recover_lease_ages(&mut self, ages: &LeaseAges) {
         self.cells.terms_mut().recover_ages(ages);
@@ -645,50 +603,16 @@ impl Replica {
             self.cells.terms_mut().toggle(&entry.key).extend(before);
         }
     }
-
-    /// The visible content of one cell, without the fields beneath it, and whether the cell has hidden values too.
-    pub fn visible_cell(&self, key: &Key) -> (Option<Read>, bool) {
-        let shown = self.cells.shown(key);
-        (shown.read(), matches!(shown, Cow::Owned(_)))
-    }
-
-    /// The digest of one cell, including its hidden values.
-    pub fn cell_digest(&self, key: &Key) -> Digest {
-        self.cells.cell(key).sum
-    }
-
-    /// When the next lease ends by the wall clock.
-    pub fn next_expiry(&self) -> Option<WallTime> {
-        self.cells.terms().next_expiry()
-    }
-
-    /// When the ttl of the next lease elapses.
-    pub fn next_due(&self) -> Option<Uptime> {
-        self.cells.terms().next_due()
-    }
-
-    /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
-    pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
-        self.cells.terms().expired()
-    }
-
-    /// Writes with leases that last as long as their writers' process lives, by writer.
-    pub fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.cells.terms().lent_for_life()
-    }
-
-    /// The leases of what is shown under a key: when the first is over by this replica's clock, and whether something stands
-    /// only as long as its writer is a member.
-    pub fn leases_of(&self, key: &Key) -> (Option<WallTime>, bool) {
-        let beneath = self.cells.beneath(key).map(|(_, cell)| cell);
-        self.cells.terms().standing(std::iter::once(self.cells.cell(key)).chain(beneath))
-    }
 }
 
 /// Committed state.
 impl Replica {
     pub(crate) fn store(&self) -> &CellStore {
         &self.cells
+    }
+
+    pub(crate) fn log(&self) -> &Log {
+        &self.log
     }
 
     pub(crate) fn staging(&self) -> &Staging {
@@ -710,16 +634,6 @@ impl Replica {
     /// Compares cells, clock, markers, log and digests with each other. Staged entries are ignored.
     pub fn audit(&self) -> Audit {
         Audit::of(self)
-    }
-
-    /// Whether the set under a key has an element.
-    pub fn contains(&self, key: &Key, element: &Value) -> bool {
-        self.cells.shown(key).set().is_some_and(|set| set.contains(element))
-    }
-
-    /// Number of elements in a key's set; 0 if there is no set.
-    pub fn set_len(&self, key: &Key) -> usize {
-        self.cells.shown(key).set().map_or(0, Set::len)
     }
 
     /// Number of keys with content, including hidden content.
@@ -747,40 +661,6 @@ impl Replica {
         self.cells.digest()
     }
 
-    /// The applied entry with this dot, if it is still in the log.
-    pub fn entry(&self, dot: Dot) -> Option<&Arc<Entry>> {
-        self.log.get(dot)
-    }
-
-    /// The bundle of an applied entry, if it is still in the log and may be sent to other members.
-    pub fn bundle(&self, dot: Dot) -> Option<&Arc<Bundle>> {
-        self.log.bundle(dot).filter(|bundle| bundle.is_signed())
-    }
-
-    /// The applied entries of one replica within a range of counters, ascending, as far as they are still in the log.
-    pub fn entries(
-        &self,
-        replica: ReplicaId,
-        counters: RangeInclusive<u64>,
-    ) -> impl Iterator<Item = &Arc<Entry>> {
-        self.log.range(replica, counters)
-    }
-
-    /// The position of the latest log row; 0 before the first.
-    pub fn position(&self) -> u64 {
-        self.log.last()
-    }
-
-    /// Number of entries, and of steps of cell transfers, that were applied since the checkpoint that this process started with.
-    pub fn logged(&self) -> u64 {
-        self.log.logged()
-    }
-
-    /// The log entries after a position, in order, each with the position of its row.
-    pub fn logged_after(&self, position: u64) -> impl Iterator<Item = (u64, Dot)> + '_ {
-        self.log.after(position)
-    }
-
     /// Drops log entries up to a position. Replicas that lack them will receive whole cells.
     pub fn cut_log(&mut self, position: u64) {
         self.log.cut(position);
@@ -791,24 +671,9 @@ impl Replica {
         self.log.cut_to(bytes_max);
     }
 
-    /// The position up to which the log has been truncated.
-    pub fn log_floor(&self) -> u64 {
-        self.log.floor()
-    }
-
     /// Whether any counter has a floor without a run.
     pub fn has_floors(&self) -> bool {
         self.cells.lone_floors().next().is_some()
-    }
-
-    /// Number of entries in the log.
-    pub fn log_len(&self) -> usize {
-        self.log.len()
-    }
-
-    /// Estimated memory of the log in bytes. It shares values with the cells.
-    pub fn log_bytes(&self) -> usize {
-        self.log.bytes()
     }
 
     /// Number of removed dots that haven't arrived. Zero once everything that peers have seen is here.

@@ -6,7 +6,7 @@
 
 use crate::Dot;
 use crate::account::{Account, Item};
-use crate::mark::{Mark, Writer};
+use crate::compact_dot::{Mark, Writer};
 use crate::read::Read;
 use chinwag_base::{Digest, Key, Value};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Staged entries: not visible yet, with a preview of the cells that they will produce.
 
 use crate::account::Account;
-use crate::doomed::Doomed;
 use crate::log::Shelf;
+use crate::pending_removals::Doomed;
 use crate::store::CellStore;
 use crate::{Bundle, Cell, Dot, Entry, Signer};
 use chinwag_base::limits::MAP_FIELDS_MAX;

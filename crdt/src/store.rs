@@ -2,25 +2,22 @@
 //!
 //! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `Sums::alter` is the
 //! only function that changes a cell, so none of it can be forgotten.
-//!
-//! # Starting with a million keys
-//!
-//! A start spends most of its time building cells and hashing their content. Neither needs the replica. So the storage
-//! builds one [`Stock`] per range of keys, on all processors, and appends them; the replica takes over the result at
-//! once ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
+
+mod builder;
+
+pub use builder::Stock;
 
 use crate::account::Account;
+use crate::compact_dot::Writers;
 use crate::dirty::Dirty;
-use crate::doomed::Doomed;
 use crate::index::Index;
 use crate::lease::Terms;
-use crate::mark::Writers;
+use crate::pending_removals::Doomed;
 use crate::{Cell, Dot, Hlc, Part, Run, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
 use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::{Bound, RangeBounds};
 
 /// Cells up to which the sketch is built on demand. With more, that would hold the driver too long.
@@ -317,10 +314,9 @@ impl CellStore {
     /// Takes over the content of a checkpoint; the store must be empty. Returns the latest timestamp of a value.
     pub(crate) fn load(&mut self, stock: Stock, doomed: &[(Dot, Key)], damaged: BTreeSet<Key>) -> Hlc {
         debug_assert!(self.cells.is_empty(), "it has just been made");
-        let Stock { mut runs, sums, newest } = stock;
-        runs.sort_unstable_by(|one, other| one.first().map(key_of).cmp(&other.first().map(key_of)));
+        let (cells, sums, newest) = stock.finish();
         let mut live = 0;
-        let cells = runs.into_iter().flatten().inspect(|(_, cell)| live += usize::from(cell.is_live()));
+        let cells = cells.inspect(|(_, cell)| live += usize::from(cell.is_live()));
         // Building a map from a sorted list needs no search per element.
         self.cells = cells.collect();
         self.sums.append(sums);
@@ -351,82 +347,6 @@ impl CellStore {
         let live = self.cells.iter().filter(|(_, cell)| cell.is_live());
         let mut last = None;
         live.filter(|(key, _)| last.replace(key.root_str()) != Some(key.root_str())).count()
-    }
-}
-
-/// Cells that are built independently of a replica, with everything that is derived from them.
-#[derive(Clone, Default)]
-pub struct Stock {
-    /// Ascending, non-empty runs of cells.
-    runs: Vec<Vec<(Key, Cell)>>,
-    sums: Sums,
-    /// The latest timestamp of a register's value.
-    newest: Hlc,
-}
-
-fn key_of((key, _): &(Key, Cell)) -> &Key {
-    key
-}
-
-impl Stock {
-    /// Adds the cell of a key with all its parts. Each key may be added once, to one stock; fastest in key order.
-    pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
-        let mut cell = Cell::EMPTY;
-        self.sums.alter(&key, &mut cell, |cell, account| {
-            for part in parts {
-                if let Part::Sibling { hlc, .. } = &part {
-                    self.newest = self.newest.max(*hlc);
-                }
-                cell.insert(part, account);
-            }
-        });
-        match self.runs.last_mut() {
-            _ if cell.is_empty() => {}
-            Some(run) if run.last().is_some_and(|(last, _)| *last < key) => run.push((key, cell)),
-            _ => self.runs.push(vec![(key, cell)]),
-        }
-    }
-
-    /// Appends the cells of another stock.
-    pub fn append(&mut self, mut further: Stock) {
-        for Stock { runs, sums, .. } in [&mut *self, &mut further] {
-            sums.index.settle();
-            sums.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));
-        }
-        self.runs.extend(further.runs);
-        self.sums.append(further.sums);
-        self.newest = self.newest.max(further.newest);
-    }
-
-    /// The cells, each with its parts.
-    pub fn iter(&self) -> impl Iterator<Item = (&Key, Vec<Part>)> {
-        self.runs.iter().flatten().map(|(key, cell)| (key, cell.parts().collect()))
-    }
-
-    /// Whether there are no cells.
-    pub fn is_empty(&self) -> bool {
-        self.runs.is_empty()
-    }
-}
-
-impl From<Vec<(Key, Vec<Part>)>> for Stock {
-    fn from(cells: Vec<(Key, Vec<Part>)>) -> Self {
-        let mut stock = Stock::default();
-        cells.into_iter().for_each(|(key, parts)| stock.put(key, parts));
-        stock
-    }
-}
-
-/// Stocks are equal if they have the same cells.
-impl PartialEq for Stock {
-    fn eq(&self, other: &Self) -> bool {
-        self.iter().collect::<BTreeMap<_, _>>() == other.iter().collect()
-    }
-}
-
-impl fmt::Debug for Stock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
     }
 }
 

@@ -2,8 +2,8 @@
 //! with another disk.
 
 use crate::Summary;
-use crate::known::note;
 use crate::message::parts;
+use crate::peer_clock::note;
 use crate::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
 use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};

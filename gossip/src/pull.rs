@@ -5,8 +5,8 @@
 //! requested once the previous one is durable, which limits the data in flight; entries requested from one peer aren't
 //! requested from another.
 
+use crate::backoff::Held;
 use crate::context::Context;
-use crate::held::Held;
 use crate::message::frames;
 use crate::peer::Peer;
 use crate::state::{Acceptance, State};

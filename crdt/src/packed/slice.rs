@@ -1,7 +1,7 @@
 //! Whole cells: a list of keys, each followed by its parts.
 
 use super::{DotTold, Eye, HlcTold, KeyTold, Names, Pen};
-use crate::whole::CELL_HEAD_BYTES;
+use crate::transfer::CELL_HEAD_BYTES;
 use crate::{Extent, Lease, Part, Run, Slice};
 use chinwag_base::{Key, ReplicaId, Value};
 use serde::ser::SerializeSeq as _;

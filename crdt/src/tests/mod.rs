@@ -6,5 +6,5 @@ mod leases;
 mod pinned;
 mod replaced;
 mod scenarios;
-mod whole;
+mod transfer;
 pub(crate) mod world;

@@ -79,7 +79,7 @@ fn said(replica: &mut Replica) -> Digest {
     let keys: Vec<Key> = replica.store().range(..).map(|(key, _)| key.clone()).collect();
     say(encode(&replica.slice_of(&keys, 3_000)));
     for key in &keys {
-        say(format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), replica.leases_of(key)).into());
+        say(format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), leases_of(replica, key)).into());
         say(encode(&replica.version(key)));
     }
     say(format!("{:?}", replica.lent_for_life().collect::<Vec<_>>()).into());

@@ -305,7 +305,7 @@ fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
     assert!(world.deliver(&entry, 1));
     let until = NOON.plus_ms(5_001);
     assert_eq!(world.replicas[1].next_expiry(), Some(until));
-    assert_eq!(world.replicas[1].leases_of(&key("k")), (Some(until), false));
+    assert_eq!(leases_of(&world.replicas[1], &key("k")), (Some(until), false));
     let digest = world.replicas[1].digest();
     world.replicas[1].pass_time(NOON.plus_ms(5_000));
     assert_eq!(at(&world, 1).as_deref(), Some("lent"));
@@ -364,7 +364,7 @@ fn a_value_bound_to_a_process_life_is_visible_while_its_writer_is_a_member() {
     assert_eq!(at(&world, 1), None, "not known to be a member");
     world.replicas[1].set_present(entry.dot.replica.node, Some(life));
     assert_eq!(at(&world, 1).as_deref(), Some("here"));
-    assert_eq!(world.replicas[1].leases_of(&key("k")), (None, true));
+    assert_eq!(leases_of(&world.replicas[1], &key("k")), (None, true));
     world.replicas[1].set_present(entry.dot.replica.node, None);
     assert_eq!(at(&world, 1), None);
     let next = chinwag_base::Generation::new(life.get() + 1);

@@ -1,6 +1,6 @@
 //! Replicas that exchange entries manually, and a reference definition of what each must show.
 
-use crate::{Dot, Entry, Hlc, Kind, Op, OpError, Read, Replica, Sibling, Staged, Term};
+use crate::{Dot, Entry, Hlc, Kind, Lease, Op, OpError, Read, Replica, Sibling, Staged, Term};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -271,4 +271,19 @@ pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, Read>, Digest, Digest, 
     assert_eq!(replica.audit().faults, []);
     assert!(replica.store().terms().are_those_of(replica.store().range(..)));
     (reads(replica), replica.digest(), replica.clock_digest(), replica.state_bytes(), replica.doomed())
+}
+
+/// The first end among the visible leases under a key, and whether one of them is ephemeral.
+pub(crate) fn leases_of(replica: &Replica, key: &Key) -> (Option<WallTime>, bool) {
+    let (store, terms) = (replica.store(), replica.store().terms());
+    let (mut ends, mut has_ephemeral) = (BTreeSet::new(), false);
+    for (key, cell) in std::iter::once((key, store.cell(key))).chain(store.beneath(key)) {
+        for (dot, lease) in terms.shown(key, cell).leases() {
+            match terms.by_local_clock(dot, lease) {
+                Lease::Until { unix_ms, .. } => _ = ends.insert(WallTime::from_unix_ms(unix_ms)),
+                Lease::Life => has_ephemeral = true,
+            }
+        }
+    }
+    (ends.pop_first(), has_ephemeral)
 }

@@ -1,18 +1,18 @@
 //! Scenarios: several replicas in virtual time.
 
-mod absence;
 mod catch_up;
-mod cells;
+mod damage;
 mod durable;
 mod expiry;
 mod heal;
 mod hostile;
-mod largest;
+mod limits;
+mod offline;
 mod operating;
+mod push;
 mod random;
 mod replaced;
 mod reports;
-mod spread;
+mod transfer;
 mod tree;
-mod trouble;
 mod world;

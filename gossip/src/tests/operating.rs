@@ -164,7 +164,7 @@ fn a_diff_names_whose_writes_we_lack() {
 
 #[test]
 fn a_diff_shows_what_the_log_no_longer_has() {
-    let mut world = super::cells::forgetful(2, 68, usize::MAX);
+    let mut world = super::transfer::forgetful(2, 68, usize::MAX);
     world.run(500 * MS);
     world.stop(1);
     for n in 0..50 {

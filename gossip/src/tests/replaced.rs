@@ -1,6 +1,6 @@
 //! What whole cells take away on a peer's word is saved first.
 
-use super::cells::{forgetful, settle};
+use super::transfer::{forgetful, settle};
 use super::world::*;
 use crate::{Event, Input, Message, Report, Summary};
 use chinwag_base::Digest;

@@ -5,9 +5,22 @@
 //! abandoned session. The clock counts only as a whole: a part of it could cover a removal but not the removed write, for
 //! which the promise has no marker.
 
-use crate::{Clock, Dot, Promise, Run};
+use crate::{Clock, Dot, Run};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
 use chinwag_base::{Key, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+/// The context of a transfer of whole cells, which every sender covers.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Promise {
+    /// The clock of one replica at one moment. A sender may cover more.
+    pub clock: Clock,
+    /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
+    /// covers more may have applied them meanwhile, so its cells no longer mention them.
+    pub doomed: Vec<(Dot, Key)>,
+    /// The same for counters: how far each replica's run has been reset, where the clock doesn't cover that much.
+    pub floors: Vec<(Key, ReplicaId, Run)>,
+}
 
 /// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
 const REPLICA_BYTES: usize = 64;

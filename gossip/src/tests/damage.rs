@@ -1,6 +1,6 @@
 //! Damaged cells, full disks and lost members during transfers of whole cells.
 
-use super::cells::{behind, forgetful, settle};
+use super::transfer::{behind, forgetful, settle};
 use super::world::*;
 use crate::{Event, Input, Message, Summary};
 use chinwag_base::Digest;

@@ -13,14 +13,24 @@
 //! The answering side (`tell`) keeps no session, and any peer that covers the promise's clock can send the next slice. So
 //! a session survives the loss of its first peer, and a restart.
 
+mod differing;
+mod repair;
+mod rows;
+mod server;
+
+pub(crate) use rows::Rows;
+pub(crate) use server::CellServer;
+
 use crate::context::Context;
-use crate::differing::{self, Compared, Differing};
 use crate::peer::Peer;
 use crate::state::State;
 use crate::{Abandoned, Event, Message, Refusal};
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, CHUNK_ENTRIES_MAX, TRANSFER_CLOCK_BYTES_MAX};
+use chinwag_base::limits::{CELL_SYMBOLS_MAX, TRANSFER_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Change, Clock, Dot, Extent, Promise, Read, Replaced, Replica, Row, Slice, Symbol};
+use chinwag_crdt::{Change, Clock, Extent, Promise, Replaced, Replica, Row, Slice, Symbol};
+use differing::{Compared, Differing};
+use repair::Repair;
+use rows::is_saved_in;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -47,10 +57,7 @@ pub(crate) struct Transfer {
     differing: BTreeSet<NodeId>,
     /// Settled peers with our clock and another state, whose markers are still to be fetched.
     corrupt: BTreeSet<NodeId>,
-    /// Peers that couldn't supply all cells lost on our disk.
-    asked_in_vain: BTreeSet<NodeId>,
-    /// When this process started.
-    began: Moment,
+    repair: Repair,
     /// Whether the open session started in an earlier process life.
     session_is_old: bool,
     /// Since when the session has been waiting for a peer that can continue it.
@@ -109,7 +116,7 @@ pub struct Coming {
 
 impl Transfer {
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let (request, rows, differing, asked_in_vain, waits_since, without_peer_since) = Default::default();
+        let (request, rows, differing, waits_since, without_peer_since) = Default::default();
         let session_is_old = replica.session().is_some();
         Transfer {
             request,
@@ -118,8 +125,7 @@ impl Transfer {
             is_writing: false,
             differing,
             corrupt: BTreeSet::new(),
-            asked_in_vain,
-            began: now,
+            repair: Repair::new(now),
             session_is_old,
             waits_since,
             without_peer_since,
@@ -164,7 +170,7 @@ impl Transfer {
     }
 
     pub(crate) fn connected(&mut self, peer: NodeId) {
-        self.asked_in_vain.remove(&peer);
+        self.repair.connected(peer);
         self.differing.remove(&peer);
     }
 }
@@ -207,42 +213,11 @@ impl Transfer {
     /// is accepted once all have been asked. Until then we send no cells, because values missing from ours would look
     /// deleted.
     fn repair(&mut self, cx: &mut Context, state: &State) {
-        let able = state.able_peers().into_iter().filter(|(id, _)| !self.asked_in_vain.contains(id));
-        let peer = able.filter(|(_, peer)| self.can_repair(cx, state, peer)).map(|(id, _)| id).next();
-        if let Some(peer) = peer {
-            return self.open(cx, peer, true, 0);
-        }
-        let is_forsaken = state.members().others().all(|member| self.asked_in_vain.contains(&member.node));
-        if is_forsaken && self.began + PATIENCE <= cx.now() {
+        if let Some(peer) = self.repair.source(cx, state) {
+            self.open(cx, peer, true, 0);
+        } else if self.repair.is_hopeless(cx, state) {
             self.rows.push((cx.me().node, Row::Forsaken));
         }
-    }
-
-    /// Whether a peer can repair a damaged cell. Our clock still covers the cell's former content, so the peer must
-    /// cover all of that too; otherwise its cell could lack some of it. The exception: all members are connected, and
-    /// no peer covers the missing dots.
-    fn can_repair(&self, cx: &Context, state: &State, peer: &Peer) -> bool {
-        let replica = state.replica();
-        // Our own writes since the disk was read are in the remaining cell.
-        let lacking = replica.clock().minus(peer.known()).filter(|(replica, _)| *replica != cx.me());
-        let dots = lacking.flat_map(|(replica, counters)| counters.map(move |n| Dot::new(replica, n)));
-        let dots: Vec<Dot> = dots.take(CHUNK_ENTRIES_MAX + 1).collect();
-        if dots.is_empty() {
-            return true;
-        }
-        // A summary alone doesn't show what its sender covers, unless its clock equals ours. It may then cover more than
-        // is known, because our clock reached that state later.
-        let ours = replica.clock_digest();
-        let is_equal = |peer: &Peer| peer.summary().is_some_and(|summary| summary.clock == ours);
-        let is_told = |peer: &Peer| peer.has_reported_all() || is_equal(peer);
-        let may_come = |dot: Dot| {
-            replica.bundle(dot).is_some()
-                || state.peers().values().any(|peer| peer.covers(dot) || is_equal(peer))
-        };
-        self.began + cx.config().round * 3 <= cx.now()
-            && state.members().others().all(|member| state.peers().get(&member.node).is_some_and(is_told))
-            && dots.len() <= CHUNK_ENTRIES_MAX
-            && !dots.into_iter().any(may_come)
     }
 
     /// Continues the session with another peer that covers the promise.
@@ -536,40 +511,6 @@ impl Transfer {
     }
 }
 
-/// Received rows on their way to the disk, in batches of their own, because no other entries may be staged when they are
-/// applied.
-#[derive(Debug)]
-pub(crate) struct Rows {
-    pub(crate) rows: Vec<(NodeId, Row)>,
-    /// The values that they replace.
-    pub(crate) replaced: Vec<Replaced>,
-}
-
-impl Rows {
-    /// Reports the replaced values, once the rows are durable.
-    fn event(&self) -> Option<Event> {
-        let (from, _) = self.rows.first()?;
-        let overwritten = self.replaced.iter().filter(|replaced| replaced.is_overwritten).count();
-        let keys = self.replaced.len() - overwritten;
-        (!self.replaced.is_empty()).then_some(Event::Replaced { from: *from, keys, overwritten })
-    }
-}
-
-/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for `rows`: the
-/// cell may have gained values since.
-fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
-    let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Joined(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
-    saved.key == now.key
-        && match (&saved.was, &now.was) {
-            (Read::Set(saved), Read::Set(now)) => {
-                BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
-            }
-            // The sum of the remaining shares is no value that a client has seen.
-            (Read::Counter(_), Read::Counter(_)) if rows.iter().any(continues) => true,
-            (saved, now) => saved == now,
-        }
-}
-
 impl Transfer {
     /// The rows to be written next, if any. Answered by [`Transfer::apply`] or [`Transfer::failed`].
     pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<Rows> {
@@ -630,7 +571,7 @@ impl Transfer {
                     is_over = true;
                     replica.break_promise();
                     if !replica.is_whole() && from != cx.me().node {
-                        self.asked_in_vain.insert(from);
+                        self.repair.failed(from);
                     }
                     Vec::new()
                 }

@@ -1,7 +1,7 @@
 //! The visible difference of a cell before and after parts of it are exchanged.
 
+use crate::Part;
 use crate::cell::Cell;
-use crate::whole::Part;
 use crate::{Change, Dot, Hlc, Kind, What};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;

@@ -6,8 +6,8 @@
 
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
-use crate::whole::{CELL_HEAD_BYTES, Extent, Part, Place, Promise, Slice, keys_after};
-use crate::{Cell, Replica};
+use crate::transfer::{CELL_HEAD_BYTES, Extent, Place, Promise, Slice, keys_after};
+use crate::{Cell, Part, Replica};
 use chinwag_base::Key;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use std::collections::{BTreeMap, BTreeSet};

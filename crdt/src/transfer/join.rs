@@ -12,11 +12,11 @@
 //! never arrive, because the only disk with them is lost, replicas with equal clocks differ while one of them is
 //! unsettled; they too converge through whole cells.)
 
+use super::changes::View;
 use crate::counter::Share;
 use crate::store::CellStore;
-use crate::view::View;
-use crate::whole::{Extent, Part, PartId, Promise, Slice, keys_after};
-use crate::{Change, Clock, Dot};
+use crate::transfer::{Extent, Promise, Slice, keys_after};
+use crate::{Change, Clock, Dot, Part, PartId};
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,8 +7,8 @@
 use crate::account::Account;
 use crate::counter::{Counter, Share};
 use crate::store::CellStore;
-use crate::whole::{Extent, Part, PartId, Row, Session, Slice, keys_after};
-use crate::{Cell, Clock, Expiry, Kind, Read, expiry};
+use crate::transfer::{Extent, Session, Slice, keys_after};
+use crate::{Cell, Clock, Expiry, Kind, Part, PartId, Read, Row, expiry};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
 

@@ -1,0 +1,58 @@
+//! The durable form of a replica: a checkpoint, and the log rows after it.
+
+use crate::{Bundle, Clock, Dot, Part, Promise, Session, Slice};
+use chinwag_base::{Digest, Key};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// One row of the log on disk. Replaying all rows in order restores the state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Row {
+    /// A session for whole cells started ([`Replica::promise`](crate::Replica::promise)).
+    Promised(Promise),
+    /// Some cells were merged ([`Replica::join`](crate::Replica::join)).
+    Joined(Slice),
+    /// The session was completed ([`Replica::cover`](crate::Replica::cover)).
+    Covered,
+    /// The session was abandoned ([`Replica::break_promise`](crate::Replica::break_promise)).
+    Broken,
+    /// Damaged cells were given up, because no member can restore them ([`Replica::forsake`](crate::Replica::forsake)).
+    Forsaken,
+    /// A damaged row.
+    Lost,
+    /// The entries of a bundle were applied.
+    Bundle(Arc<Bundle>),
+    /// A piece of a promise that doesn't fit one row ([`Replica::promise_piece`](crate::Replica::promise_piece)).
+    Piece(Promise),
+}
+
+/// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as a list,
+/// and takes them back as a [`Stock`](crate::Stock).
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
+    /// The log position up to which rows are included.
+    pub position: u64,
+    /// The clock.
+    pub clock: Clock,
+    /// The running transfer of whole cells.
+    pub session: Option<Session>,
+    /// Whether cells may contain more than the clock covers.
+    pub unsettled: bool,
+    /// The digest of all cells and markers, if known, including damaged ones.
+    pub digest: Option<Digest>,
+    /// Dots that were removed before they arrived, with their keys.
+    pub doomed: Vec<(Dot, Key)>,
+    /// Keys of damaged, unrepaired cells.
+    pub damaged: BTreeSet<Key>,
+    /// Cells by key, each with all its parts. A cell without parts is deleted.
+    pub cells: Cells,
+}
+
+impl<Cells> Checkpoint<Cells> {
+    /// The same checkpoint with other cells.
+    pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
+        let Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells: _ } = self;
+        Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells }
+    }
+}

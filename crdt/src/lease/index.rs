@@ -1,0 +1,258 @@
+//! The index of all leases of a replica, by end, by ttl and by writer. It decides which dots are hidden.
+
+mod ages;
+
+pub use ages::LeaseAges;
+
+use super::Lease;
+use crate::{Cell, Dot, Dots, Read};
+use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A lease that came into a cell or went from it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeaseChange {
+    pub(super) dot: Dot,
+    pub(super) lease: Lease,
+    pub(super) is_added: bool,
+}
+
+/// All leases of a replica, and what decides which of them are over.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Terms {
+    /// This replica's clock, in milliseconds since 1970; zero until it is known.
+    now: u64,
+    uptime: Uptime,
+    /// The process life of each node that is a member.
+    present: BTreeMap<NodeId, Generation>,
+    /// The leases with an end.
+    ends: BTreeMap<Dot, End>,
+    /// The same leases in the order of their ends by the wall clock.
+    until: BTreeSet<(u64, Dot)>,
+    /// The same leases in the order in which their ttl elapses, with their keys.
+    due: BTreeMap<(Uptime, Dot), Key>,
+    /// Leases whose ttl has elapsed. They are deleted soon, so this is smaller and quicker to search than `ends`.
+    elapsed: BTreeSet<Dot>,
+    /// Leases that last as long as a process life, with their keys.
+    lives: BTreeMap<Dot, Key>,
+    /// Keys whose visible content may differ from what the changes of entries and whole cells have described, each with
+    /// its content before entries that may have removed more than their change says.
+    toggled: BTreeMap<Key, Vec<Read>>,
+}
+
+/// When a lease is over at this replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct End {
+    /// By the writer's wall clock.
+    until: u64,
+    arrived: Uptime,
+    ttl_ms: u64,
+}
+
+impl End {
+    fn due(&self) -> Uptime {
+        self.arrived.plus_ms(self.ttl_ms)
+    }
+}
+
+/// Wall-clock readings jitter by this much. A clock that went back by no more stands still instead.
+const CLOCK_JITTER_MS: u64 = 1_000;
+
+impl Terms {
+    pub(crate) fn exchange(&mut self, key: &Key, changes: &[LeaseChange]) {
+        for &LeaseChange { dot, lease, is_added } in changes {
+            let was_over = self.is_over(dot, lease);
+            match (lease, is_added) {
+                (Lease::Until { unix_ms: until, ttl_ms }, true) => {
+                    self.insert(dot, key.clone(), End { until, arrived: self.uptime, ttl_ms });
+                }
+                (Lease::Until { .. }, false) => self.remove(dot),
+                (Lease::Life, true) => drop(self.lives.insert(dot, key.clone())),
+                (Lease::Life, false) => drop(self.lives.remove(&dot)),
+            }
+            if was_over || self.is_over(dot, lease) {
+                self.toggle(key);
+            }
+        }
+    }
+
+    fn insert(&mut self, dot: Dot, key: Key, end: End) {
+        // A malicious member may use one dot for several keys.
+        self.remove(dot);
+        self.ends.insert(dot, end);
+        self.until.insert((end.until, dot));
+        self.due.insert((end.due(), dot), key);
+        if end.due() <= self.uptime {
+            self.elapsed.insert(dot);
+        }
+    }
+
+    fn remove(&mut self, dot: Dot) {
+        if let Some(end) = self.ends.remove(&dot) {
+            self.until.remove(&(end.until, dot));
+            self.due.remove(&(end.due(), dot));
+            self.elapsed.remove(&dot);
+        }
+    }
+
+    /// Adds the leases of other cells, before any time has passed.
+    pub(crate) fn append(&mut self, other: Terms) {
+        self.ends.extend(other.ends);
+        self.until.extend(other.until);
+        self.due.extend(other.due);
+        self.elapsed.extend(other.elapsed);
+        self.lives.extend(other.lives);
+        self.toggled.extend(other.toggled);
+    }
+
+    /// The wall clock reads `now`.
+    pub(crate) fn pass_time(&mut self, now: u64) {
+        if now > self.now || self.now - now > CLOCK_JITTER_MS {
+            let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
+            for (_, dot) in self.until.range(from..to) {
+                if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
+                    self.toggled.entry(key.clone()).or_default();
+                }
+            }
+            self.now = now;
+        }
+    }
+
+    pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
+        if uptime > self.uptime {
+            let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
+            for ((_, dot), key) in elapsed {
+                if self.elapsed.insert(*dot) {
+                    self.toggled.entry(key.clone()).or_default();
+                }
+            }
+            self.uptime = uptime;
+        }
+    }
+
+    pub(crate) fn set_present(&mut self, node: NodeId, life: Option<Generation>) {
+        let before = match life {
+            Some(life) => self.present.insert(node, life),
+            None => self.present.remove(&node),
+        };
+        for generation in before.into_iter().chain(life).filter(|_| before != life) {
+            let writer = ReplicaId { node, generation };
+            for (_, key) in self.lives.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
+                self.toggled.entry(key.clone()).or_default();
+            }
+        }
+    }
+
+    /// Notes a key as toggled, and returns the list of its earlier contents.
+    pub(crate) fn toggle(&mut self, key: &Key) -> &mut Vec<Read> {
+        self.toggled.entry(key.clone()).or_default()
+    }
+
+    pub(crate) fn take_toggled(&mut self) -> BTreeMap<Key, Vec<Read>> {
+        std::mem::take(&mut self.toggled)
+    }
+
+    /// Whether a process life is that of a present member.
+    pub(crate) fn is_present(&self, life: ReplicaId) -> bool {
+        self.present.get(&life.node) == Some(&life.generation)
+    }
+
+    fn is_over(&self, dot: Dot, lease: Lease) -> bool {
+        match lease {
+            Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
+            Lease::Life => !self.is_present(dot.replica),
+        }
+    }
+
+    /// The dots of a cell that are not shown.
+    pub(crate) fn hidden(&self, cell: &Cell) -> Dots {
+        cell.leases().filter(|(dot, lease)| self.is_over(*dot, *lease)).map(|(dot, _)| dot).collect()
+    }
+
+    /// The dots of a cell that one write may delete along with `dot`, whose lease is over for good: those with an elapsed ttl,
+    /// and, if `dot` has ended with its process life, those that are bound to the same life.
+    pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
+        let life =
+            self.lives.contains_key(&dot).then_some(dot.replica).filter(|life| !self.is_present(*life));
+        let is_deletable = |(other, lease): &(Dot, Lease)| match lease {
+            Lease::Until { .. } => self.elapsed.contains(other),
+            Lease::Life => life == Some(other.replica),
+        };
+        cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
+    }
+
+    /// When a lease that ends at `until` will be hidden, by this replica's wall clock: earlier if its ttl elapses before.
+    fn hidden_at(&self, dot: Dot, until: u64) -> u64 {
+        let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
+        let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));
+        due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
+    }
+
+    /// What of a cell is shown.
+    pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
+        without_lent(key, cell, |dot, lease| self.is_over(dot, lease))
+    }
+
+    /// The same, without what lasts only as long as a process life.
+    pub(crate) fn lasting<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
+        without_lent(key, cell, |dot, lease| lease == Lease::Life || self.is_over(dot, lease))
+    }
+
+    /// A dot's lease with the end that it has by this replica's clock.
+    pub(crate) fn by_local_clock(&self, dot: Dot, lease: Lease) -> Lease {
+        match lease {
+            Lease::Until { unix_ms, ttl_ms } => {
+                Lease::Until { unix_ms: self.hidden_at(dot, unix_ms), ttl_ms }
+            }
+            Lease::Life => Lease::Life,
+        }
+    }
+
+    pub(crate) fn next_expiry(&self) -> Option<WallTime> {
+        let from = (self.now.saturating_add(1), FIRST);
+        self.until.range(from..).next().map(|(unix_ms, _)| WallTime::from_unix_ms(*unix_ms))
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Uptime> {
+        let from = (self.uptime + Duration::from_nanos(1), FIRST);
+        self.due.range(from..).next().map(|((due, _), _)| *due)
+    }
+
+    pub(crate) fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
+        let elapsed = self.due.iter().take_while(|((due, _), _)| *due <= self.uptime);
+        elapsed.map(|((due, dot), key)| (key, *dot, self.uptime.since(*due)))
+    }
+
+    pub(crate) fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
+        self.lives.iter().map(|(dot, key)| (key, *dot))
+    }
+
+    /// Whether the indexes of all leases agree with the cells.
+    #[cfg(test)]
+    pub(crate) fn are_those_of<'a>(&self, cells: impl Iterator<Item = (&'a Key, &'a Cell)>) -> bool {
+        let mut rebuilt = Terms { uptime: self.uptime, ..Terms::default() };
+        for (key, (dot, lease)) in cells.flat_map(|(key, cell)| cell.leases().map(move |lease| (key, lease)))
+        {
+            match lease {
+                Lease::Until { unix_ms: until, ttl_ms } => {
+                    let arrived = self.ends.get(&dot).map_or(Uptime::ZERO, |end| end.arrived);
+                    rebuilt.insert(dot, key.clone(), End { until, arrived, ttl_ms });
+                }
+                Lease::Life => drop(rebuilt.lives.insert(dot, key.clone())),
+            }
+        }
+        let Terms { ends, until, due, elapsed, lives, .. } = &rebuilt;
+        (ends, until, due, elapsed, lives) == (&self.ends, &self.until, &self.due, &self.elapsed, &self.lives)
+    }
+}
+
+/// A cell without the dots whose leases match.
+fn without_lent<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> bool) -> Cow<'a, Cell> {
+    let out: Dots = cell.leases().filter(|(dot, lease)| is_out(*dot, *lease)).map(|(dot, _)| dot).collect();
+    if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }
+}
+
+/// Before every dot that a write has.
+const FIRST: Dot = Dot::new(ReplicaId::ZERO, 0);

@@ -1,0 +1,154 @@
+//! Parts: the items of a cell, as sent in a state transfer and stored in a checkpoint.
+
+use crate::{Dot, Hlc, Lease, Refusal, Run, Sibling};
+use chinwag_base::limits::ELEMENT_BYTES_MAX;
+use chinwag_base::{ReplicaId, Value};
+use serde::{Deserialize, Serialize};
+
+/// One live item in a cell.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Part {
+    /// One of a register's concurrent values.
+    Sibling {
+        /// The write.
+        dot: Dot,
+        /// When it was written, by the writer's clock.
+        hlc: Hlc,
+        /// The value.
+        value: Value,
+    },
+    /// An element of a set, with one of the writes that added it.
+    Element {
+        /// The write.
+        dot: Dot,
+        /// The element.
+        element: Value,
+    },
+    /// One replica's share of a counter, with a run, a floor or both.
+    Share {
+        /// The replica.
+        replica: ReplicaId,
+        /// The sum of its increments.
+        run: Option<Run>,
+        /// How much of it has been reset.
+        floor: Option<Run>,
+    },
+    /// One of the writes that enabled a flag.
+    Flag {
+        /// The write.
+        dot: Dot,
+    },
+    /// The lease of another part.
+    Lease {
+        /// The write of both.
+        dot: Dot,
+        /// The lease.
+        lease: Lease,
+    },
+}
+
+/// The identity of a part. Parts of a cell are sorted by it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum PartId {
+    /// A register value.
+    Sibling(Dot),
+    /// A set element.
+    Element(Dot),
+    /// A share of a counter.
+    Share(ReplicaId),
+    /// A flag.
+    Flag(Dot),
+    /// A lease.
+    Lease(Dot),
+}
+
+impl Part {
+    /// Its identity.
+    pub fn id(&self) -> PartId {
+        match self {
+            Part::Sibling { dot, .. } => PartId::Sibling(*dot),
+            Part::Element { dot, .. } => PartId::Element(*dot),
+            Part::Share { replica, .. } => PartId::Share(*replica),
+            Part::Flag { dot } => PartId::Flag(*dot),
+            Part::Lease { dot, .. } => PartId::Lease(*dot),
+        }
+    }
+
+    /// Its write, or the last one that it includes.
+    pub fn newest(&self) -> Dot {
+        match self {
+            Part::Sibling { dot, .. }
+            | Part::Element { dot, .. }
+            | Part::Flag { dot }
+            | Part::Lease { dot, .. } => *dot,
+            Part::Share { replica, run, floor } => {
+                Dot::new(*replica, (*run).max(*floor).map_or(0, |run| run.last))
+            }
+        }
+    }
+
+    /// The replica, if it is a share with a run.
+    pub(crate) fn has_run(&self) -> Option<ReplicaId> {
+        match self {
+            Part::Share { replica, run: Some(_), .. } => Some(*replica),
+            _ => None,
+        }
+    }
+
+    /// Its dot; `None` for a share, which has a run instead.
+    pub(crate) fn dot(&self) -> Option<Dot> {
+        match self {
+            Part::Share { .. } => None,
+            part => Some(part.newest()),
+        }
+    }
+
+    /// A cheap upper bound of its encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
+        const DOT_BYTES: usize = REPLICA_ID_BYTES + NUMBER_BYTES;
+        const RUN_BYTES: usize = 1 + 4 * NUMBER_BYTES;
+        1 + match self {
+            Part::Sibling { value, .. } => DOT_BYTES + 2 * NUMBER_BYTES + value.as_bytes().len(),
+            Part::Element { element, .. } => DOT_BYTES + NUMBER_BYTES + element.as_bytes().len(),
+            Part::Share { .. } => REPLICA_ID_BYTES + 2 * RUN_BYTES,
+            Part::Flag { .. } => DOT_BYTES,
+            Part::Lease { .. } => DOT_BYTES + 1 + NUMBER_BYTES,
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        match self {
+            Part::Sibling { dot, .. }
+            | Part::Element { dot, .. }
+            | Part::Flag { dot }
+            | Part::Lease { dot, .. }
+                if dot.counter == 0 =>
+            {
+                Err(Refusal::CounterZero)
+            }
+            Part::Element { element, .. } if element.as_bytes().len() > ELEMENT_BYTES_MAX => {
+                Err(Refusal::ElementTooLong { len: element.as_bytes().len() })
+            }
+            Part::Share { run: None, floor: None, .. } => Err(Refusal::SliceMalformed),
+            Part::Share { run, floor, .. } => {
+                match [run, floor].into_iter().flatten().find(|run| !run.is_possible()) {
+                    Some(run) => Err(Refusal::RunImpossible { run: *run }),
+                    None => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl PartId {
+    /// Sorts before every valid part, because it names no write.
+    pub const FIRST: PartId = PartId::Sibling(Dot::new(ReplicaId::ZERO, 0));
+}
+
+impl From<Sibling> for Part {
+    fn from(Sibling { dot, hlc, value }: Sibling) -> Self {
+        Part::Sibling { dot, hlc, value }
+    }
+}

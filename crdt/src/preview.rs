@@ -1,0 +1,215 @@
+//! Planning local operations against the committed cells and the staged entries.
+
+use crate::lease::some;
+use crate::op::{Plan, plan_delete};
+use crate::staging::Staging;
+use crate::store::CellStore;
+use crate::{Cell, Dot, Dots, Effect, Found, Hlc, Kind, Lease, Lent, Op, OpError, Outcome, Term};
+use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
+use chinwag_base::{Digest, Key};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Add as _;
+
+/// The content of a key including everything staged, as readers will see it.
+pub(crate) struct Subtree {
+    pub(crate) cell: Cell,
+    /// The visible cells beneath.
+    pub(crate) beneath: Vec<(Key, Cell)>,
+}
+
+impl Subtree {
+    pub(crate) fn kinds(&self) -> Vec<Kind> {
+        self.cell.kinds().chain((!self.beneath.is_empty()).then_some(Kind::Map)).collect()
+    }
+
+    pub(crate) fn version(&self, key: &Key) -> Option<Digest> {
+        let cells =
+            std::iter::once((key, &self.cell)).chain(self.beneath.iter().map(|(key, cell)| (key, cell)));
+        cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
+    }
+
+    pub(crate) fn found(&self) -> Found {
+        match self.kinds()[..] {
+            [Kind::Map] => Found::Map(self.beneath.len()),
+            ref kinds if kinds.contains(&Kind::Map) => Found::Conflict,
+            _ => Found::in_cell(&self.cell),
+        }
+    }
+}
+
+/// What readers will see once everything staged is committed. Local operations are planned with it.
+pub(crate) struct Preview<'a> {
+    cells: &'a CellStore,
+    staging: &'a mut Staging,
+}
+
+impl<'a> Preview<'a> {
+    pub(crate) fn new(cells: &'a CellStore, staging: &'a mut Staging) -> Self {
+        Preview { cells, staging }
+    }
+
+    /// The writes of an operation, the first of which gets `dot`, and its outcome.
+    pub(crate) fn plan(
+        &mut self,
+        op: &Op,
+        dot: Dot,
+        now: Hlc,
+    ) -> Result<(Vec<(Key, Plan)>, Outcome), OpError> {
+        let (conditions, term, bare) = op.unfold();
+        let key = bare.key();
+        for condition in conditions {
+            condition.check(key, &self.subtree(key))?;
+        }
+        let mut outcome = Outcome::Done;
+        let plans = match (bare, bare.kind()) {
+            (Op::Delete { kind, .. }, _) if term.is_none() => self.plan_delete(key, *kind)?,
+            (_, Some(wanted)) => {
+                self.check_kind(key, wanted)?;
+                let shown = self.shown(key);
+                let (mut effect, mut removed) = bare.plan(&shown, dot)?;
+                outcome = bare.outcome(&shown);
+                if let Some(term) = term {
+                    effect = lend(key, &effect, term, now)?;
+                }
+                removed.extend(self.hidden_in_the_way(bare).iter());
+                let mut plans = vec![(key.clone(), (effect, removed))];
+                plans.extend(self.plan_way(key));
+                plans
+            }
+            _ => return Err(OpError::NotForATime { key: key.clone() }),
+        };
+        Ok((plans, outcome))
+    }
+
+    fn subtree(&mut self, key: &Key) -> Subtree {
+        let cell = self.shown(key).into_owned();
+        let mut beneath = Vec::new();
+        for key in self.keys_beneath(key) {
+            let cell = self.shown(&key);
+            if cell.is_live() {
+                let cell = cell.into_owned();
+                beneath.push((key, cell));
+            }
+        }
+        Subtree { cell, beneath }
+    }
+
+    /// The cell of a key, as readers will see it.
+    pub(crate) fn shown(&mut self, key: &Key) -> Cow<'_, Cell> {
+        self.cells.terms().shown(key, self.staging.view(key, self.cells))
+    }
+
+    /// The dots of a key that may be deleted along with `dot`, whose lease is over for good.
+    pub(crate) fn deletable(&mut self, key: &Key, dot: Dot) -> Dots {
+        self.cells.terms().deletable(self.staging.view(key, self.cells), dot)
+    }
+
+    /// The dots of a key that will be present but hidden.
+    fn hidden(&mut self, key: &Key) -> Dots {
+        self.cells.terms().hidden(self.staging.view(key, self.cells))
+    }
+
+    fn keys_beneath(&mut self, key: &Key) -> BTreeSet<Key> {
+        self.staging.sort(self.cells.doomed());
+        let committed = self.cells.beneath(key).map(|(key, _)| key);
+        committed.chain(self.staging.keys_beneath(key)).cloned().collect()
+    }
+
+    /// Whether a key may receive a value of a kind: no key above it has another kind, no field is beneath it, and its
+    /// map has room.
+    fn check_kind(&mut self, key: &Key, wanted: Kind) -> Result<(), OpError> {
+        if self.keys_beneath(key).iter().any(|key| self.shown(key).is_live()) {
+            let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
+            if kinds.is_empty() {
+                return Err(OpError::WrongKind { key: key.clone(), is: Kind::Map, wanted });
+            }
+            kinds.push(Kind::Map);
+            return Err(OpError::Conflict { key: key.clone(), kinds });
+        }
+        if !key.has_fields() {
+            return Ok(());
+        }
+        for above in key.parents() {
+            if let Some(is) = self.shown(&above).kinds().next() {
+                return Err(OpError::WrongKind { key: above, is, wanted: Kind::Map });
+            }
+        }
+        if !self.shown(key).is_live() {
+            let root = key.root();
+            if self.staging.may_be_full(&root, self.cells) {
+                let fields = self.keys_beneath(&root);
+                let live = fields.iter().filter(|key| self.shown(key).is_live()).count();
+                if live >= MAP_FIELDS_MAX {
+                    return Err(OpError::MapFull { key: root });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The writes that delete the content of a key: one, or one per cell of a map.
+    fn plan_delete(&mut self, key: &Key, kind: Option<Kind>) -> Result<Vec<(Key, Plan)>, OpError> {
+        let beneath = self.keys_beneath(key);
+        let is_map = beneath.iter().any(|key| self.shown(key).is_live());
+        let kinds: Vec<Kind> = self.shown(key).kinds().chain(is_map.then_some(Kind::Map)).collect();
+        let kind = match (kind, kinds.as_slice()) {
+            (_, []) => return Err(OpError::NoSuchKey { key: key.clone() }),
+            (Some(kind), kinds) if kinds.contains(&kind) => kind,
+            (Some(kind), _) => return Err(OpError::KindNotLive { key: key.clone(), kind, kinds }),
+            (None, [kind]) => *kind,
+            (None, _) => return Err(OpError::Conflict { key: key.clone(), kinds }),
+        };
+        let mut plans = Vec::new();
+        for target in if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) } {
+            let (cell, terms) = (self.staging.view(&target, self.cells), self.cells.terms());
+            let shown = terms.shown(&target, cell);
+            for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
+                let (effect, mut removed) = plan_delete(live, &shown);
+                removed.extend(some(terms.hidden(cell)).iter());
+                plans.push((target.clone(), (effect, removed)));
+            }
+        }
+        if plans.len() > BATCH_OPS_MAX {
+            return Err(OpError::TooManyFields { key: key.clone(), len: plans.len() });
+        }
+        Ok(plans)
+    }
+
+    /// Hidden dots that must not reappear beside the new value of an operation.
+    fn hidden_in_the_way(&mut self, op: &Op) -> Dots {
+        let cell = self.staging.view(op.key(), self.cells);
+        let hidden = self.cells.terms().hidden(cell);
+        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else { return some(hidden) };
+        match cell.set() {
+            // A set has room for its other elements, which may still be visible on other replicas.
+            Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
+                let others: BTreeSet<Dot> =
+                    set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
+                some(hidden.iter().filter(|dot| !others.contains(dot)).collect())
+            }
+            _ => some(hidden),
+        }
+    }
+
+    /// The writes that remove hidden content above and beneath a key, where its kind would conflict.
+    fn plan_way(&mut self, key: &Key) -> Vec<(Key, Plan)> {
+        let mut keys: BTreeSet<Key> = self.keys_beneath(key);
+        keys.extend(key.parents());
+        let plan = |key: Key| {
+            let hidden = some(self.hidden(&key));
+            (!hidden.is_empty()).then_some((key, (Effect::Delete, hidden)))
+        };
+        keys.into_iter().filter_map(plan).collect()
+    }
+}
+
+/// The same effect with a lease.
+fn lend(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
+    let lent = Lent::of(effect).ok_or_else(|| OpError::NotForATime { key: key.clone() })?;
+    let lease = match term {
+        Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
+        Term::Life => Lease::Life,
+    };
+    Ok(Effect::Lend { lent, lease })
+}

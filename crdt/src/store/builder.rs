@@ -1,0 +1,93 @@
+//! Building the cells at start-up, in parallel.
+//!
+//! A start spends most of its time building cells and hashing their content. Neither needs the replica. So the storage
+//! builds one [`Stock`] per range of keys, on all processors, and appends them; the replica takes over the result at
+//! once ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
+
+use super::Sums;
+use crate::{Cell, Hlc, Part};
+use chinwag_base::Key;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Cells that are built independently of a replica, with everything that is derived from them.
+#[derive(Clone, Default)]
+pub struct Stock {
+    /// Ascending, non-empty runs of cells.
+    runs: Vec<Vec<(Key, Cell)>>,
+    sums: Sums,
+    /// The latest timestamp of a register's value.
+    newest: Hlc,
+}
+
+fn key_of((key, _): &(Key, Cell)) -> &Key {
+    key
+}
+
+impl Stock {
+    /// The cells in key order, their derived data, and the latest timestamp of a value.
+    pub(super) fn finish(mut self) -> (impl Iterator<Item = (Key, Cell)>, Sums, Hlc) {
+        self.runs.sort_unstable_by(|one, other| one.first().map(key_of).cmp(&other.first().map(key_of)));
+        (self.runs.into_iter().flatten(), self.sums, self.newest)
+    }
+
+    /// Adds the cell of a key with all its parts. Each key may be added once, to one stock; fastest in key order.
+    pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
+        let mut cell = Cell::EMPTY;
+        self.sums.alter(&key, &mut cell, |cell, account| {
+            for part in parts {
+                if let Part::Sibling { hlc, .. } = &part {
+                    self.newest = self.newest.max(*hlc);
+                }
+                cell.insert(part, account);
+            }
+        });
+        match self.runs.last_mut() {
+            _ if cell.is_empty() => {}
+            Some(run) if run.last().is_some_and(|(last, _)| *last < key) => run.push((key, cell)),
+            _ => self.runs.push(vec![(key, cell)]),
+        }
+    }
+
+    /// Appends the cells of another stock.
+    pub fn append(&mut self, mut further: Stock) {
+        for Stock { runs, sums, .. } in [&mut *self, &mut further] {
+            sums.index.settle();
+            sums.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));
+        }
+        self.runs.extend(further.runs);
+        self.sums.append(further.sums);
+        self.newest = self.newest.max(further.newest);
+    }
+
+    /// The cells, each with its parts.
+    pub fn iter(&self) -> impl Iterator<Item = (&Key, Vec<Part>)> {
+        self.runs.iter().flatten().map(|(key, cell)| (key, cell.parts().collect()))
+    }
+
+    /// Whether there are no cells.
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+}
+
+impl From<Vec<(Key, Vec<Part>)>> for Stock {
+    fn from(cells: Vec<(Key, Vec<Part>)>) -> Self {
+        let mut stock = Stock::default();
+        cells.into_iter().for_each(|(key, parts)| stock.put(key, parts));
+        stock
+    }
+}
+
+/// Stocks are equal if they have the same cells.
+impl PartialEq for Stock {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().collect::<BTreeMap<_, _>>() == other.iter().collect()
+    }
+}
+
+impl fmt::Debug for Stock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}

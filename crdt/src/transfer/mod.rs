@@ -1,0 +1,183 @@
+//! Whole cells: the content of a key without its history, as sent to replicas that are too far behind for the log, and
+//! as stored on disk.
+//!
+//! An entry describes the effect of one write and is merged under its own dot. A whole cell describes a *state*, so
+//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two whole cells
+//! under both clocks therefore needs no tombstones (Almeida, Shoker, Baquero 2018, section 7; DottedDB 2017 does the
+//! same between storage nodes).
+//!
+//! A cell is sent as a sorted list of [`Part`]s, so a large one can be split between any two of them. A [`Slice`]
+//! contains the cells of one range of the state and names that range: absence counts only within it.
+
+mod changes;
+mod context;
+mod join;
+mod replaced;
+mod send;
+
+pub use context::Promise;
+pub use replaced::Replaced;
+
+use crate::{Cell, Clock, Part, PartId, Refusal};
+use chinwag_base::Key;
+use chinwag_base::limits::SLICE_CELLS_MAX;
+use serde::{Deserialize, Serialize};
+use std::ops::Bound;
+
+/// A position in the order of all parts of all cells: after one part, or after all parts of a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// The key.
+    pub key: Key,
+    /// The part; `None` for the end of the key.
+    pub part: Option<PartId>,
+}
+
+/// The range that a slice covers completely.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Extent {
+    /// The whole cells of the listed keys; one without parts is empty.
+    Keys,
+    /// Everything between two positions.
+    Range {
+        /// The start, exclusive; `None` for the first key.
+        after: Option<Place>,
+        /// The end, inclusive; `None` for the last key.
+        until: Option<Place>,
+    },
+}
+
+/// A part of the state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slice {
+    /// The range that it covers completely.
+    pub extent: Extent,
+    /// The cells in ascending key order, with ascending parts.
+    pub cells: Vec<(Key, Vec<Part>)>,
+}
+
+/// A running transfer of whole cells.
+///
+/// Dots covered by its clock but not by ours are *promised*: their effects arrive with the cells, so entries with these
+/// dots aren't accepted meanwhile. Otherwise a late entry could add a value to a cell whose sender knows that it was
+/// removed, and once the clock is covered, no peer would send that removal again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    /// The clock that all senders cover.
+    pub clock: Clock,
+    /// The position up to which all cells have arrived, if they are sent by range.
+    pub done: Option<Place>,
+}
+
+impl Place {
+    /// The place after all of a key's parts.
+    pub fn end_of(key: Key) -> Self {
+        Place { key, part: None }
+    }
+
+    /// Whether it is after another position.
+    pub fn is_beyond(&self, other: &Place) -> bool {
+        let end = |place: &Place| place.part.map_or((true, PartId::FIRST), |part| (false, part));
+        (&self.key, end(self)) > (&other.key, end(other))
+    }
+
+    /// Whether a part of a key is before this position.
+    fn is_after(&self, key: &Key, id: PartId) -> bool {
+        *key < self.key || *key == self.key && self.part.is_none_or(|part| id <= part)
+    }
+}
+
+/// The keys that may have parts after a position.
+pub(crate) fn keys_after(after: Option<&Place>) -> (Bound<&Key>, Bound<&Key>) {
+    let from = match after {
+        None => Bound::Unbounded,
+        Some(Place { key, part: None }) => Bound::Excluded(key),
+        Some(Place { key, part: Some(_) }) => Bound::Included(key),
+    };
+    (from, Bound::Unbounded)
+}
+
+impl Extent {
+    /// Whether it includes a part of a key. [`Extent::Keys`] includes all parts of the listed keys.
+    pub(crate) fn has(&self, key: &Key, id: PartId) -> bool {
+        match self {
+            Extent::Keys => true,
+            Extent::Range { after, until } => {
+                !after.as_ref().is_some_and(|place| place.is_after(key, id))
+                    && until.as_ref().is_none_or(|place| place.is_after(key, id))
+            }
+        }
+    }
+
+    /// The parts of a key's cell within this range.
+    pub(crate) fn parts_of<'a>(&'a self, key: &'a Key, cell: &'a Cell) -> impl Iterator<Item = Part> + 'a {
+        let after = match self {
+            Extent::Range { after: Some(place), .. } if place.key == *key => place.part,
+            _ => None,
+        };
+        // Stops after the last part in the range, without scanning the rest.
+        cell.parts_after(after)
+            .skip_while(|part| !self.has(key, part.id()))
+            .take_while(|part| self.has(key, part.id()))
+    }
+
+    /// Whether it includes the end of a key's cell.
+    pub(crate) fn has_end_of(&self, key: &Key) -> bool {
+        let is_end = |place: &Place| place.key == *key && place.part.is_none();
+        match self {
+            Extent::Keys => true,
+            Extent::Range { until, .. } => {
+                self.has_key(key) && until.as_ref().is_none_or(|place| *key < place.key || is_end(place))
+            }
+        }
+    }
+
+    /// Whether a key may have parts in it.
+    fn has_key(&self, key: &Key) -> bool {
+        match self {
+            Extent::Keys => true,
+            Extent::Range { after, until } => {
+                after.as_ref().is_none_or(|place| match place.part {
+                    None => *key > place.key,
+                    Some(_) => *key >= place.key,
+                }) && until.as_ref().is_none_or(|place| *key <= place.key)
+            }
+        }
+    }
+}
+
+impl Slice {
+    /// A cheap upper bound of its encoded size in bytes.
+    pub fn weight(&self) -> usize {
+        let cell = |(key, parts): &(Key, Vec<Part>)| {
+            CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>()
+        };
+        2 * PLACE_BYTES_MAX + self.cells.iter().map(cell).sum::<usize>()
+    }
+
+    /// Checks the slice by itself.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let is_ascending = self.cells.is_sorted_by(|(one, _), (next, _)| one < next);
+        if !is_ascending || self.cells.len() > SLICE_CELLS_MAX {
+            return Err(Refusal::SliceMalformed);
+        }
+        for (key, parts) in &self.cells {
+            let is_ascending = parts.is_sorted_by(|one, next| one.id() < next.id());
+            let is_within = parts.iter().all(|part| self.extent.has(key, part.id()));
+            if !is_ascending || !is_within || !self.extent.has_key(key) {
+                return Err(Refusal::SliceMalformed);
+            }
+            parts.iter().try_for_each(Part::check)?;
+        }
+        Ok(())
+    }
+}
+
+/// Encoded overhead of a cell in a slice besides key and parts.
+pub(crate) const CELL_HEAD_BYTES: usize = 2 * crate::dots::NUMBER_BYTES;
+/// Maximum encoded size of a position.
+///
+const PLACE_BYTES_MAX: usize = chinwag_base::limits::KEY_BYTES_MAX + 64;

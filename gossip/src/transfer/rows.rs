@@ -1,0 +1,40 @@
+//! Log rows of a state transfer that wait for the disk, and the values that they replace.
+
+use crate::Event;
+use chinwag_base::NodeId;
+use chinwag_crdt::{Extent, Read, Replaced, Row};
+use std::collections::BTreeSet;
+
+/// Received rows on their way to the disk, in batches of their own, because no other entries may be staged when they are
+/// applied.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    pub(crate) rows: Vec<(NodeId, Row)>,
+    /// The values that they replace.
+    pub(crate) replaced: Vec<Replaced>,
+}
+
+impl Rows {
+    /// Reports the replaced values, once the rows are durable.
+    pub(super) fn event(&self) -> Option<Event> {
+        let (from, _) = self.rows.first()?;
+        let overwritten = self.replaced.iter().filter(|replaced| replaced.is_overwritten).count();
+        let keys = self.replaced.len() - overwritten;
+        (!self.replaced.is_empty()).then_some(Event::Replaced { from: *from, keys, overwritten })
+    }
+}
+
+/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for `rows`: the
+/// cell may have gained values since.
+pub(super) fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
+    let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Joined(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
+    saved.key == now.key
+        && match (&saved.was, &now.was) {
+            (Read::Set(saved), Read::Set(now)) => {
+                BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
+            }
+            // The sum of the remaining shares is no value that a client has seen.
+            (Read::Counter(_), Read::Counter(_)) if rows.iter().any(continues) => true,
+            (saved, now) => saved == now,
+        }
+}
