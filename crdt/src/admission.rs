@@ -18,7 +18,7 @@
 //! the same). Only the writer itself can detect this. It refuses the entry at first, skips these dots
 //! ([`Replica::skip_to`]), and accepts it then.
 
-use crate::transfer::{Promise, Slice};
+use crate::transfer::{Slice, TransferContext};
 use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, PENDING_REMOVALS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -28,26 +28,26 @@ use chinwag_base::{Key, ReplicaId};
 impl Replica {
     /// Whether the clock has room for an uncovered dot, which may need a new process life or a new gap. Dots without
     /// room needn't be requested.
-    pub fn has_room_for(&self, dot: Dot) -> bool {
-        self.has_room_for_life(dot.replica)
-            && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.touches(dot))
+    pub fn can_accept(&self, dot: Dot) -> bool {
+        self.can_add_generation(dot.replica)
+            && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
     }
 
     /// Whether the dot is adjacent to a covered or staged one, and so opens no gap.
-    fn touches(&self, dot: Dot) -> bool {
-        let has = |counter: u64| self.is_here(Dot::new(dot.replica, counter));
+    fn is_adjacent(&self, dot: Dot) -> bool {
+        let has = |counter: u64| self.is_known(Dot::new(dot.replica, counter));
         dot.counter <= 1 || has(dot.counter - 1) || dot.counter.checked_add(1).is_some_and(has)
     }
 
     /// Whether the missing entries of a bundle would be accepted now.
-    pub fn would_take(&self, bundle: &Bundle) -> bool {
+    pub fn would_accept(&self, bundle: &Bundle) -> bool {
         self.missing(bundle).all(|entry| self.admit(entry).is_ok())
     }
 
     pub(crate) fn admit(&self, entry: &Entry) -> Result<(), Refusal> {
         entry.check()?;
         if entry.dot.replica == self.me() {
-            return Err(Refusal::NotOurs);
+            return Err(Refusal::OwnReplicaId);
         }
         // Staged writes haven't left this process, so no peer can have seen them.
         let seen = entry.has_seen_of(self.me());
@@ -59,24 +59,24 @@ impl Replica {
         {
             return Err(Refusal::TooFarAhead { counter });
         }
-        if !self.has_room_for_life(entry.dot.replica) {
-            return Err(Refusal::TooManyLives);
+        if !self.can_add_generation(entry.dot.replica) {
+            return Err(Refusal::TooManyGenerations);
         }
-        self.room_beside_staged(entry.dot)?;
-        self.room_for_doomed(entry)?;
+        self.check_gaps(entry.dot)?;
+        self.check_pending_removals(entry)?;
         let weight = entry.weight();
         if self.staging().entries().len() >= STAGED_ENTRIES_MAX
             || self.staging().bytes() + weight > STAGED_BYTES_MAX
         {
             return Err(Refusal::Busy);
         }
-        self.check_room(weight)
+        self.check_memory(weight)
     }
 
     /// The bound on gaps, as if each staged entry opened one.
-    fn room_beside_staged(&self, dot: Dot) -> Result<(), Refusal> {
+    fn check_gaps(&self, dot: Dot) -> Result<(), Refusal> {
         let gaps = self.clock().gaps_of(dot.replica) + self.staging().count_of(dot.replica);
-        if gaps >= CLOCK_GAPS_MAX && !self.touches(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
+        if gaps >= CLOCK_GAPS_MAX && !self.is_adjacent(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
     }
 
     /// Whether no writer can have reached a counter, given what we have of it. Otherwise a malicious member could leave a writer
@@ -85,15 +85,15 @@ impl Replica {
         counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
 
-    fn room_for_doomed(&self, entry: &Entry) -> Result<(), Refusal> {
-        let remembered = self.store().doomed().count() + self.staging().removed();
+    fn check_pending_removals(&self, entry: &Entry) -> Result<(), Refusal> {
+        let remembered = self.store().pending_removals().count() + self.staging().removed();
         if remembered + entry.removed.len() <= PENDING_REMOVALS_MAX {
             return Ok(());
         }
-        let is_missing = |dot: &Dot| !self.is_here(*dot);
+        let is_missing = |dot: &Dot| !self.is_known(*dot);
         let count = entry.removed.iter().filter(is_missing).count();
         if count > 0 && remembered + count > PENDING_REMOVALS_MAX {
-            return Err(Refusal::TooManyDoomed { count });
+            return Err(Refusal::TooManyPendingRemovals { count });
         }
         Ok(())
     }
@@ -104,39 +104,42 @@ impl Replica {
     ///
     /// # Errors
     /// The violation. Nothing has changed.
-    pub fn admit_promise(
+    pub fn admit_context(
         &self,
-        promise: &Promise,
+        context: &TransferContext,
         is_current: impl Fn(ReplicaId) -> bool,
     ) -> Result<(), Refusal> {
         let ours = self.clock().last(self.me());
-        let own =
-            promise.doomed.iter().filter(|(dot, _)| dot.replica == self.me()).map(|(dot, _)| dot.counter);
-        if let Some(counter) = own.chain([promise.clock.last(self.me())]).find(|counter| *counter > ours) {
+        let own = context
+            .pending_removals
+            .iter()
+            .filter(|(dot, _)| dot.replica == self.me())
+            .map(|(dot, _)| dot.counter);
+        if let Some(counter) = own.chain([context.clock.last(self.me())]).find(|counter| *counter > ours) {
             return Err(Refusal::FromOurFuture { counter });
         }
-        let doomed = promise.doomed.iter().map(|(dot, _)| (dot.replica, dot.counter));
-        let floors = promise.floors.iter().map(|(_, replica, run)| (*replica, run.last));
-        let covered = promise.clock.replicas().map(|replica| (replica, promise.clock.last(replica)));
-        let mut seen = covered.chain(doomed).chain(floors);
+        let pending_removals = context.pending_removals.iter().map(|(dot, _)| (dot.replica, dot.counter));
+        let floors = context.floors.iter().map(|(_, replica, run)| (*replica, run.last));
+        let covered = context.clock.replicas().map(|replica| (replica, context.clock.last(replica)));
+        let mut seen = covered.chain(pending_removals).chain(floors);
         if let Some((_, counter)) =
             seen.find(|(replica, counter)| self.is_too_far(*replica, *counter) && is_current(*replica))
         {
             return Err(Refusal::TooFarAhead { counter });
         }
-        if promise.doomed.iter().any(|(dot, _)| dot.counter == 0) {
+        if context.pending_removals.iter().any(|(dot, _)| dot.counter == 0) {
             return Err(Refusal::CounterZero);
         }
-        if let Some((.., run)) = promise.floors.iter().find(|(.., floor)| !floor.is_possible()) {
+        if let Some((.., run)) = context.floors.iter().find(|(.., floor)| !floor.is_possible()) {
             return Err(Refusal::RunImpossible { run: *run });
         }
-        let is_new = |(dot, key): &&(Dot, Key)| !self.store().doomed().contains(*dot, key);
-        let count = promise.doomed.iter().filter(is_new).count();
-        if count > 0 && self.store().doomed().count() + count > 2 * PENDING_REMOVALS_MAX {
-            return Err(Refusal::TooManyDoomed { count });
+        let is_new = |(dot, key): &&(Dot, Key)| !self.store().pending_removals().contains(*dot, key);
+        let count = context.pending_removals.iter().filter(is_new).count();
+        if count > 0 && self.store().pending_removals().count() + count > 2 * PENDING_REMOVALS_MAX {
+            return Err(Refusal::TooManyPendingRemovals { count });
         }
         // Floors are stored in cells, so the memory limit bounds them.
-        if promise.floors.is_empty() { Ok(()) } else { self.check_room(promise.weight()) }
+        if context.floors.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
     }
 
     /// Whether a peer's slice is acceptable.
@@ -150,6 +153,6 @@ impl Replica {
         if let Some(dot) = dots.filter(|dot| dot.replica == self.me()).find(|dot| dot.counter > ours) {
             return Err(Refusal::FromOurFuture { counter: dot.counter });
         }
-        self.check_room(slice.weight())
+        self.check_memory(slice.weight())
     }
 }

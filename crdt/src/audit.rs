@@ -4,14 +4,14 @@
 //! digests which replicas are equal. If a disk, the memory or this program is suspected, an audit checks everything
 //! once. It takes as long as a start.
 
-use crate::index::Index;
+use crate::index::CellIndex;
 use crate::store::CellStore;
 use crate::{Dot, Part, Replica};
 use chinwag_base::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Faults listed individually; further ones are only counted.
-const FAULTS_TOLD_MAX: usize = 16;
+const FAULTS_LISTED_MAX: usize = 16;
 
 /// The result of an audit.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -21,7 +21,7 @@ pub struct Audit {
     /// Number of live keys.
     pub keys: usize,
     /// Number of markers for dots that were removed before they arrived.
-    pub notes: usize,
+    pub pending_removals: usize,
     /// Number of log entries.
     pub entries: usize,
     /// The first inconsistencies.
@@ -68,7 +68,7 @@ pub enum Fault {
     },
     /// A dot has arrived but is still marked as removed before its arrival.
     #[error("{dot} of {key} has come, and is still expected as one that was removed before")]
-    Noted {
+    StalePendingRemoval {
         /// The key.
         key: Key,
         /// The dot.
@@ -76,7 +76,7 @@ pub enum Fault {
     },
     /// The log contains an entry that the clock doesn't cover.
     #[error("the log has {dot}, which the clock does not cover")]
-    Unclaimed {
+    LoggedUncovered {
         /// The entry.
         dot: Dot,
     },
@@ -89,7 +89,7 @@ impl Audit {
     }
 
     fn fault(&mut self, fault: Fault) {
-        if self.faults.len() < FAULTS_TOLD_MAX {
+        if self.faults.len() < FAULTS_LISTED_MAX {
             self.faults.push(fault);
         } else {
             self.more += 1;
@@ -101,7 +101,7 @@ impl Audit {
         let mut audit = Audit {
             cells: cells.len(),
             keys: cells.live(),
-            notes: cells.doomed().count(),
+            pending_removals: cells.pending_removals().count(),
             entries: replica.log_len(),
             ..Audit::default()
         };
@@ -117,7 +117,7 @@ impl Audit {
     /// Compares cells and markers with what is derived from them.
     pub(crate) fn compare_sums(&mut self, cells: &CellStore) {
         let mut sums = Vec::with_capacity(cells.len());
-        let mut all = cells.doomed().recount();
+        let mut all = cells.pending_removals().recount();
         for (key, cell) in cells.range(..) {
             let sum = cell.digest(key);
             if sum != cell.sum {
@@ -129,16 +129,16 @@ impl Audit {
         if all != cells.digest() {
             self.fault(Fault::State);
         }
-        if Index::default().sketch(sums.into_iter()) != cells.sketch() {
+        if CellIndex::default().sketch(sums.into_iter()) != cells.sketch() {
             self.fault(Fault::Sketch);
         }
     }
 
     fn compare_clock(&mut self, replica: &Replica) {
         let (cells, clock) = (replica.store(), replica.clock());
-        for (dot, key) in cells.doomed().iter() {
+        for (dot, key) in cells.pending_removals().iter() {
             if cells.has_seen(clock, key, dot) {
-                self.fault(Fault::Noted { key: key.clone(), dot });
+                self.fault(Fault::StalePendingRemoval { key: key.clone(), dot });
             }
         }
         // During a cell transfer, cells may contain more than the clock covers.
@@ -158,7 +158,7 @@ impl Audit {
         let mut live: BTreeMap<&Key, BTreeSet<Dot>> = BTreeMap::new();
         for dot in replica.logged_after(0).map(|(_, dot)| dot) {
             if !replica.clock().covers(dot) {
-                self.fault(Fault::Unclaimed { dot });
+                self.fault(Fault::LoggedUncovered { dot });
             }
             let Some(entry) = replica.entry(dot) else { continue };
             if entry.removed.is_empty() {
@@ -166,8 +166,8 @@ impl Audit {
             }
             let parts = || replica.store().parts_of(&entry.key).filter(is_write);
             let live = live.entry(&entry.key).or_insert_with(|| parts().map(|part| part.newest()).collect());
-            for gone in entry.removed.iter().filter(|gone| live.contains(gone)) {
-                self.fault(Fault::Survived { key: entry.key.clone(), dot: gone, by: dot });
+            for removed in entry.removed.iter().filter(|removed| live.contains(removed)) {
+                self.fault(Fault::Survived { key: entry.key.clone(), dot: removed, by: dot });
             }
         }
     }

@@ -1,13 +1,13 @@
 //! A cell: the content of one key, with one dot store per kind.
 
-use crate::account::Account;
 use crate::counter::{Counter, Share};
+use crate::delta::CellDelta;
 use crate::flag::Flag;
 use crate::lease::Leases;
 use crate::read::{Read, Sibling};
 use crate::register::Register;
 use crate::set::Set;
-use crate::{Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId, What};
+use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
 
 /// The content of one key. It has the kinds of its live dots. Without any it may still hold the floors of a reset
@@ -120,7 +120,7 @@ impl Cell {
     }
 
     /// Frees empty parts.
-    fn tidy(&mut self) {
+    fn shrink(&mut self) {
         if self.rest.as_ref().is_some_and(|rest| rest.is_empty()) {
             self.rest = None;
         }
@@ -129,7 +129,7 @@ impl Cell {
     /// A copy of the cell of `key`, without some dots.
     pub(crate) fn without(&self, dots: &Dots, key: &Key) -> Cell {
         let mut cell = self.clone();
-        cell.remove(dots, &mut Account::of_copy(key));
+        cell.remove(dots, &mut CellDelta::of_copy(key));
         cell
     }
 
@@ -144,130 +144,130 @@ impl Cell {
         }
     }
 
-    /// Applies an entry: removes the dots that it names, then adds its content, unless its own dot is `doomed`, which
+    /// Applies an entry: removes the dots that it names, then adds its content, unless its own dot is `is_removed`, which
     /// means removed by an earlier applied entry. Counters have runs instead of dots and are never doomed.
-    pub(crate) fn apply(&mut self, entry: &Entry, doomed: bool, account: &mut Account<'_>) -> What {
-        let gone = self.remove(&entry.removed, account);
-        if let Effect::Lend { lent, lease } = &entry.effect {
-            if !doomed {
-                self.rest_mut().leases.insert(entry.dot, *lease, account);
+    pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
+        let removed = self.remove(&entry.removed, delta);
+        if let Effect::Leased { content, lease } = &entry.effect {
+            if !is_removed {
+                self.rest_mut().leases.insert(entry.dot, *lease, delta);
             }
-            return self.bring(&lent.effect(), gone, entry, doomed, account);
+            return self.add_content(&content.effect(), removed, entry, is_removed, delta);
         }
-        self.bring(&entry.effect, gone, entry, doomed, account)
+        self.add_content(&entry.effect, removed, entry, is_removed, delta)
     }
 
-    fn bring(
+    fn add_content(
         &mut self,
         effect: &Effect,
-        gone: Gone,
+        removed: Removed,
         entry: &Entry,
-        doomed: bool,
-        account: &mut Account<'_>,
-    ) -> What {
+        is_removed: bool,
+        delta: &mut CellDelta<'_>,
+    ) -> ChangeKind {
         match effect {
-            Effect::Set { value } if !doomed => {
+            Effect::Set { value } if !is_removed => {
                 let sibling = Sibling { value: value.clone(), hlc: entry.hlc, dot: entry.dot };
-                self.register.insert(sibling, account);
-                What::Set {
+                self.register.insert(sibling, delta);
+                ChangeKind::Set {
                     value: value.clone(),
-                    was: gone.values,
+                    was: removed.values,
                     concurrent: self.register.has_siblings(),
                     shown: self.register.winner().is_some_and(|winner| winner.dot() == entry.dot),
                 }
             }
-            Effect::Add { element } if !doomed => {
-                let is_new = self.rest_mut().set.insert(entry.dot, element.clone(), account)
-                    && !gone.elements.contains(element);
-                if is_new { What::Added { element: element.clone() } } else { What::NoEffect }
+            Effect::Add { element } if !is_removed => {
+                let is_new = self.rest_mut().set.insert(entry.dot, element.clone(), delta)
+                    && !removed.elements.contains(element);
+                if is_new { ChangeKind::Added { element: element.clone() } } else { ChangeKind::NoEffect }
             }
-            Effect::Enable if !doomed => {
+            Effect::Enable if !is_removed => {
                 let flag = &mut self.rest_mut().flag;
-                let was_on = gone.flag || flag.is_live();
-                flag.insert(entry.dot, account);
-                if was_on { What::NoEffect } else { What::Enabled }
+                let was_on = removed.flag || flag.is_live();
+                flag.insert(entry.dot, delta);
+                if was_on { ChangeKind::NoEffect } else { ChangeKind::Enabled }
             }
-            Effect::Count { .. } | Effect::Reset { .. } => self.count(entry, account),
-            Effect::Remove => self.what_is_gone(gone, true),
+            Effect::Count { .. } | Effect::Reset { .. } => self.count(entry, delta),
+            Effect::Remove => self.removal_change(removed, true),
             Effect::Set { .. }
             | Effect::Add { .. }
             | Effect::Enable
-            | Effect::Lend { .. }
-            | Effect::Delete => self.what_is_gone(gone, false),
+            | Effect::Leased { .. }
+            | Effect::Delete => self.removal_change(removed, false),
         }
     }
 
-    fn remove(&mut self, dots: &Dots, account: &mut Account<'_>) -> Gone {
-        let mut gone = Gone::default();
+    fn remove(&mut self, dots: &Dots, delta: &mut CellDelta<'_>) -> Removed {
+        let mut removed = Removed::default();
         // A deleted set is dropped at once, without two searches and a hash per element.
         let is_all = |rest: &mut Box<Rest>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
         if !self.register.is_live()
             && !dots.is_empty()
             && let Some(rest) = self.rest.take_if(is_all)
         {
-            account.subtract_all(rest.set.bytes());
-            return Gone { elements: rest.set.into_elements(), ..gone };
+            delta.subtract_all(rest.set.bytes());
+            return Removed { elements: rest.set.into_elements(), ..removed };
         }
         for dot in dots.iter() {
-            gone.values.extend(self.register.remove(dot, self.rest.is_none(), account));
+            removed.values.extend(self.register.remove(dot, self.rest.is_none(), delta));
             if let Some(rest) = &mut self.rest {
-                gone.elements.extend(rest.set.remove(dot, account));
-                gone.flag |= rest.flag.remove(dot, account);
-                rest.leases.remove(dot, account);
+                removed.elements.extend(rest.set.remove(dot, delta));
+                removed.flag |= rest.flag.remove(dot, delta);
+                rest.leases.remove(dot, delta);
             }
         }
-        self.tidy();
-        gone
+        self.shrink();
+        removed
     }
 
-    fn count(&mut self, entry: &Entry, account: &mut Account<'_>) -> What {
+    fn count(&mut self, entry: &Entry, delta: &mut CellDelta<'_>) -> ChangeKind {
         let counter = &mut self.rest_mut().counter;
         let (was_live, before) = (counter.is_live(), counter.total());
         let is_reset = match &entry.effect {
             Effect::Count { run } => {
-                counter.join_run(entry.dot.replica, *run, account);
+                counter.join_run(entry.dot.replica, *run, delta);
                 false
             }
             Effect::Reset { floors } => {
-                floors.iter().for_each(|(&replica, &floor)| counter.join_floor(replica, floor, account));
+                floors.iter().for_each(|(&replica, &floor)| counter.join_floor(replica, floor, delta));
                 true
             }
             _ => false,
         };
         let (is_live, total) = (counter.is_live(), counter.total());
-        self.tidy();
+        self.shrink();
         if (was_live, before) == (is_live, total) {
-            What::NoEffect
+            ChangeKind::NoEffect
         } else if is_reset {
-            What::Reset { taken: before.saturating_sub(total), total }
+            ChangeKind::Reset { taken: before.saturating_sub(total), total }
         } else {
-            What::Incremented { by: total.saturating_sub(before), total }
+            ChangeKind::Incremented { by: total.saturating_sub(before), total }
         }
     }
 
     /// The change for a reader after dots were removed and nothing was added.
-    fn what_is_gone(&self, gone: Gone, one_element: bool) -> What {
-        if !gone.values.is_empty() {
-            return What::Deleted {
+    fn removal_change(&self, removed: Removed, one_element: bool) -> ChangeKind {
+        if !removed.values.is_empty() {
+            return ChangeKind::Deleted {
                 kind: Kind::Register,
-                was: gone.values,
+                was: removed.values,
                 survives: self.register.is_live(),
             };
         }
-        if gone.flag && !self.is_on() {
-            return What::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false };
+        if removed.flag && !self.is_on() {
+            return ChangeKind::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false };
         }
         let still_here = |element: &Value| self.set().is_some_and(|set| set.contains(element));
-        let mut was = gone.elements;
+        let mut was = removed.elements;
         was.retain(|element| !still_here(element));
         was.sort();
         was.dedup();
         match was.pop() {
-            None => What::NoEffect,
-            Some(element) if one_element && was.is_empty() => What::Removed { element },
+            None => ChangeKind::NoEffect,
+            Some(element) if one_element && was.is_empty() => ChangeKind::Removed { element },
             Some(last) => {
                 was.push(last);
-                What::Deleted { kind: Kind::Set, was, survives: self.set().is_some() }
+                ChangeKind::Deleted { kind: Kind::Set, was, survives: self.set().is_some() }
             }
         }
     }
@@ -319,30 +319,30 @@ impl Cell {
     }
 
     /// Adds a part.
-    pub(crate) fn insert(&mut self, part: Part, account: &mut Account<'_>) {
+    pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
-            Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, account),
-            Part::Element { dot, element } => drop(self.rest_mut().set.insert(dot, element, account)),
+            Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
+            Part::Element { dot, element } => drop(self.rest_mut().set.insert(dot, element, delta)),
             Part::Share { replica, run, floor } => {
-                self.rest_mut().counter.join(replica, Share { run, floor }, account);
+                self.rest_mut().counter.join(replica, Share { run, floor }, delta);
             }
-            Part::Flag { dot } => self.rest_mut().flag.insert(dot, account),
-            Part::Lease { dot, lease } => self.rest_mut().leases.insert(dot, lease, account),
+            Part::Flag { dot } => self.rest_mut().flag.insert(dot, delta),
+            Part::Lease { dot, lease } => self.rest_mut().leases.insert(dot, lease, delta),
         }
-        self.tidy();
+        self.shrink();
     }
 
     /// Removes a part.
-    pub(crate) fn take(&mut self, part: &Part, account: &mut Account<'_>) {
+    pub(crate) fn take(&mut self, part: &Part, delta: &mut CellDelta<'_>) {
         match (part, &mut self.rest) {
-            (Part::Sibling { dot, .. }, rest) => drop(self.register.remove(*dot, rest.is_none(), account)),
+            (Part::Sibling { dot, .. }, rest) => drop(self.register.remove(*dot, rest.is_none(), delta)),
             (_, None) => {}
-            (Part::Element { dot, .. }, Some(rest)) => drop(rest.set.remove(*dot, account)),
-            (Part::Share { replica, .. }, Some(rest)) => rest.counter.forget(*replica, account),
-            (Part::Flag { dot }, Some(rest)) => drop(rest.flag.remove(*dot, account)),
-            (Part::Lease { dot, .. }, Some(rest)) => rest.leases.remove(*dot, account),
+            (Part::Element { dot, .. }, Some(rest)) => drop(rest.set.remove(*dot, delta)),
+            (Part::Share { replica, .. }, Some(rest)) => rest.counter.forget(*replica, delta),
+            (Part::Flag { dot }, Some(rest)) => drop(rest.flag.remove(*dot, delta)),
+            (Part::Lease { dot, .. }, Some(rest)) => rest.leases.remove(*dot, delta),
         }
-        self.tidy();
+        self.shrink();
     }
 
     /// Recomputes the digest.
@@ -360,7 +360,7 @@ impl Cell {
 
 /// The values of removed dots.
 #[derive(Default)]
-struct Gone {
+struct Removed {
     values: Vec<Value>,
     elements: Vec<Value>,
     flag: bool,
@@ -370,7 +370,7 @@ struct Gone {
 mod tests {
     use super::*;
     use crate::Replica;
-    use crate::compact_dot::Mark;
+    use crate::compact_dot::CompactDot;
     use crate::register::Stored;
     use crate::tests::world::{NOON, replica_id, set};
 
@@ -379,8 +379,8 @@ mod tests {
     #[test]
     fn a_register_takes_few_bytes_besides_its_key_and_value() {
         let text = size_of::<Value>();
-        assert_eq!(size_of::<Mark>(), 16, "the dot");
-        assert_eq!(size_of::<Stored>(), size_of::<Mark>() + size_of::<crate::Hlc>() + text);
+        assert_eq!(size_of::<CompactDot>(), 16, "the dot");
+        assert_eq!(size_of::<Stored>(), size_of::<CompactDot>() + size_of::<crate::Hlc>() + text);
         assert_eq!(size_of::<Register>(), size_of::<Stored>() + 8, "and whether it is one value, or several");
         let rest = size_of::<Option<Box<Rest>>>();
         assert_eq!(rest, 8);

@@ -13,14 +13,14 @@ pub struct Change {
     /// When it was written, by the writer's clock. For whole cells known only for register values.
     pub hlc: Option<Hlc>,
     /// The change.
-    pub what: What,
+    pub what: ChangeKind,
     /// Whether this replica wrote it.
     pub local: bool,
 }
 
 /// The kinds of change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum ChangeKind {
     /// A register received a value.
     Set {
         /// The value.

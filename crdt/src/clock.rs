@@ -20,7 +20,7 @@
 pub mod compact;
 mod track;
 
-use crate::account::Item;
+use crate::delta::TermBuilder;
 use crate::{Dot, Run};
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Digest, Generation, NodeId, ReplicaId};
@@ -43,22 +43,22 @@ pub struct Clock {
 
 /// Nodes in ascending order, each with at least one process life. A vector, because clocks are often compared and
 /// copied as a whole, while new nodes and process lives are rare.
-type Nodes = Vec<(NodeId, Arc<Lives>)>;
+type Nodes = Vec<(NodeId, Arc<Generations>)>;
 
 /// The process lives of a node that wrote, ascending, each with at least one covered dot (except between
-/// [`Clock::expect`] and [`Clock::settle`]).
-type Lives = Vec<(Generation, Track)>;
+/// [`Clock::reserve`] and [`Clock::drop_empty`]).
+type Generations = Vec<(Generation, Track)>;
 
 fn node_at(nodes: &Nodes, node: NodeId) -> Result<usize, usize> {
     nodes.binary_search_by(|(other, _)| other.cmp(&node))
 }
 
-fn life_at(lives: &Lives, generation: Generation) -> Result<usize, usize> {
-    lives.binary_search_by(|(other, _)| other.cmp(&generation))
+fn generation_at(generations: &Generations, generation: Generation) -> Result<usize, usize> {
+    generations.binary_search_by(|(other, _)| other.cmp(&generation))
 }
 
 /// The process lives of a node, empty if it is new.
-fn lives_mut(nodes: &mut Nodes, node: NodeId) -> &mut Lives {
+fn generations_mut(nodes: &mut Nodes, node: NodeId) -> &mut Generations {
     let at = node_at(nodes, node).unwrap_or_else(|at| {
         nodes.insert(at, (node, Arc::default()));
         at
@@ -68,17 +68,17 @@ fn lives_mut(nodes: &mut Nodes, node: NodeId) -> &mut Lives {
 
 /// The track of a replica, created if missing; the caller must cover a dot in it.
 fn track_mut(nodes: &mut Nodes, replica: ReplicaId) -> &mut Track {
-    let lives = lives_mut(nodes, replica.node);
-    let at = life_at(lives, replica.generation).unwrap_or_else(|at| {
-        lives.insert(at, (replica.generation, Track::default()));
+    let generations = generations_mut(nodes, replica.node);
+    let at = generation_at(generations, replica.generation).unwrap_or_else(|at| {
+        generations.insert(at, (replica.generation, Track::default()));
         at
     });
-    &mut lives[at].1
+    &mut generations[at].1
 }
 
 /// Adds everything in `theirs` to `ours` in one pass.
-fn merge_lives(ours: &mut Lives, theirs: &Lives) {
-    let mut merged = Lives::with_capacity(ours.len().max(theirs.len()));
+fn merge_generations(ours: &mut Generations, theirs: &Generations) {
+    let mut merged = Generations::with_capacity(ours.len().max(theirs.len()));
     let mut theirs = theirs.iter().peekable();
     for (generation, mut track) in ours.drain(..) {
         while let Some(before) = theirs.next_if(|(other, _)| *other < generation) {
@@ -95,19 +95,19 @@ fn merge_lives(ours: &mut Lives, theirs: &Lives) {
 
 /// Groups ascending tracks by node.
 fn grouped(tracks: Vec<(ReplicaId, Track)>) -> Arc<Nodes> {
-    let mut nodes: Vec<(NodeId, Lives)> = Vec::new();
+    let mut nodes: Vec<(NodeId, Generations)> = Vec::new();
     for (ReplicaId { node, generation }, track) in tracks {
         match nodes.last_mut() {
-            Some((last, lives)) if *last == node => lives.push((generation, track)),
+            Some((last, generations)) if *last == node => generations.push((generation, track)),
             _ => nodes.push((node, vec![(generation, track)])),
         }
     }
-    Arc::new(nodes.into_iter().map(|(node, lives)| (node, Arc::new(lives))).collect())
+    Arc::new(nodes.into_iter().map(|(node, generations)| (node, Arc::new(generations))).collect())
 }
 
 /// The contribution of a replica's track to [`Clock::digest`].
 fn term(replica: ReplicaId, track: &Track) -> Digest {
-    let mut item = Item::new("chinwag clock").replica(replica).number(track.base());
+    let mut item = TermBuilder::new("chinwag clock").replica(replica).number(track.base());
     for (start, end) in track.islands() {
         item = item.number(start).number(end);
     }
@@ -115,9 +115,13 @@ fn term(replica: ReplicaId, track: &Track) -> Digest {
 }
 
 /// The dots of a node in `ours` but not in `theirs`, as ascending ranges.
-fn lives_minus(node: NodeId, ours: &Lives, theirs: Option<&Lives>) -> Vec<(ReplicaId, RangeInclusive<u64>)> {
+fn generations_minus(
+    node: NodeId,
+    ours: &Generations,
+    theirs: Option<&Generations>,
+) -> Vec<(ReplicaId, RangeInclusive<u64>)> {
     let mut missing = Vec::new();
-    let mut theirs = theirs.map_or(&[][..], |lives| lives).iter().peekable();
+    let mut theirs = theirs.map_or(&[][..], |generations| generations).iter().peekable();
     for &(generation, ref track) in ours {
         let replica = ReplicaId { node, generation };
         while theirs.next_if(|(other, _)| *other < generation).is_some() {}
@@ -146,13 +150,13 @@ impl Clock {
     }
 
     fn track(&self, replica: ReplicaId) -> Option<&Track> {
-        let lives = &self.nodes[node_at(&self.nodes, replica.node).ok()?].1;
-        life_at(lives, replica.generation).ok().map(|at| &lives[at].1)
+        let generations = &self.nodes[node_at(&self.nodes, replica.node).ok()?].1;
+        generation_at(generations, replica.generation).ok().map(|at| &generations[at].1)
     }
 
     fn tracks(&self) -> impl Iterator<Item = (ReplicaId, &Track)> {
-        self.nodes.iter().flat_map(|&(node, ref lives)| {
-            lives.iter().map(move |&(generation, ref track)| (ReplicaId { node, generation }, track))
+        self.nodes.iter().flat_map(|&(node, ref generations)| {
+            generations.iter().map(move |&(generation, ref track)| (ReplicaId { node, generation }, track))
         })
     }
 
@@ -198,9 +202,9 @@ impl Clock {
                 continue;
             };
             let ours = &self.nodes[at].1;
-            if !Arc::ptr_eq(ours, theirs) && !lives_minus(*node, theirs, Some(ours)).is_empty() {
+            if !Arc::ptr_eq(ours, theirs) && !generations_minus(*node, theirs, Some(ours)).is_empty() {
                 let nodes = Arc::make_mut(&mut self.nodes);
-                merge_lives(Arc::make_mut(&mut nodes[at].1), theirs);
+                merge_generations(Arc::make_mut(&mut nodes[at].1), theirs);
             }
         }
         if !new.is_empty() {
@@ -234,8 +238,8 @@ impl Clock {
             while others.next_if(|(their_node, _)| *their_node < node).is_some() {}
             match others.next_if(|(their_node, _)| *their_node == node) {
                 Some((_, theirs)) if Arc::ptr_eq(ours, theirs) => Vec::new(),
-                Some((_, theirs)) => lives_minus(node, ours, Some(theirs)),
-                None => lives_minus(node, ours, None),
+                Some((_, theirs)) => generations_minus(node, ours, Some(theirs)),
+                None => generations_minus(node, ours, None),
             }
         })
     }
@@ -276,11 +280,11 @@ impl Clock {
 
     /// Number of replicas with at least one covered dot.
     pub fn len(&self) -> usize {
-        self.nodes.iter().map(|(_, lives)| lives.len()).sum()
+        self.nodes.iter().map(|(_, generations)| generations.len()).sum()
     }
 
     /// Whether its encoding omits nothing.
-    pub fn is_told_whole(&self) -> bool {
+    pub fn encodes_exactly(&self) -> bool {
         self.len() <= CLOCK_REPLICAS_MAX && self.tracks().all(|(_, track)| track.gaps() <= CLOCK_GAPS_MAX)
     }
 
@@ -290,7 +294,7 @@ impl Clock {
     }
 
     /// Makes room for ascending replicas that are about to be covered, in one pass instead of one insertion each.
-    pub fn expect(&mut self, replicas: &[ReplicaId]) {
+    pub fn reserve(&mut self, replicas: &[ReplicaId]) {
         let new = replicas.iter().copied().filter(|replica| self.track(*replica).is_none());
         let new: Vec<(ReplicaId, Track)> = new.map(|replica| (replica, Track::default())).collect();
         if new.is_empty() {
@@ -298,9 +302,9 @@ impl Clock {
         }
         let new = grouped(new);
         let nodes = Arc::make_mut(&mut self.nodes);
-        for (node, lives) in nodes.iter_mut() {
+        for (node, generations) in nodes.iter_mut() {
             if let Ok(at) = node_at(&new, *node) {
-                merge_lives(Arc::make_mut(lives), &new[at].1);
+                merge_generations(Arc::make_mut(generations), &new[at].1);
             }
         }
         let known: BTreeSet<NodeId> = nodes.iter().map(|(node, _)| *node).collect();
@@ -310,18 +314,20 @@ impl Clock {
     }
 
     /// Drops replicas without covered dots.
-    pub fn settle(&mut self) {
+    pub fn drop_empty(&mut self) {
         if self.tracks().any(|(_, track)| track.last() == 0) {
             let nodes = Arc::make_mut(&mut self.nodes);
-            for (_, lives) in nodes.iter_mut().filter(|(_, lives)| lives.iter().any(|(_, t)| t.last() == 0)) {
-                Arc::make_mut(lives).retain(|(_, track)| track.last() > 0);
+            for (_, generations) in
+                nodes.iter_mut().filter(|(_, generations)| generations.iter().any(|(_, t)| t.last() == 0))
+            {
+                Arc::make_mut(generations).retain(|(_, track)| track.last() > 0);
             }
-            nodes.retain(|(_, lives)| !lives.is_empty());
+            nodes.retain(|(_, generations)| !generations.is_empty());
         }
     }
 
     /// Covers what `other` covers of one replica, with at most `gaps_max` gaps; dots above those are omitted. Returns
-    /// whether all of it is covered now. For many replicas, call [`Clock::expect`] before and [`Clock::settle`] after.
+    /// whether all of it is covered now. For many replicas, call [`Clock::reserve`] before and [`Clock::drop_empty`] after.
     ///
     pub fn merge_replica(&mut self, other: &Clock, replica: ReplicaId, gaps_max: usize) -> bool {
         let Some(theirs) = other.track(replica) else { return true };
@@ -353,8 +359,8 @@ type Encoded = (ReplicaId, u64, Vec<(u64, u64)>);
 
 impl Serialize for Clock {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let told = self.tracks().take(CLOCK_REPLICAS_MAX);
-        let encoded = told.map(|(replica, track)| (replica, track.base(), track.skips(CLOCK_GAPS_MAX)));
+        let tracks = self.tracks().take(CLOCK_REPLICAS_MAX);
+        let encoded = tracks.map(|(replica, track)| (replica, track.base(), track.skips(CLOCK_GAPS_MAX)));
         encoded.collect::<Vec<Encoded>>().serialize(serializer)
     }
 }

@@ -1,7 +1,7 @@
 //! The representation of dots in memory.
 //!
 //! A replica id has 40 bytes, and there are few replicas but many dots. So the id of each *writer* is stored once, and
-//! dots point to it: a [`Mark`] has 16 bytes. Marks compare like their dots and not by address, so the visible order is
+//! dots point to it: a [`CompactDot`] has 16 bytes. Marks compare like their dots and not by address, so the visible order is
 //! the same on every replica.
 
 use crate::Dot;
@@ -48,14 +48,14 @@ impl Borrow<ReplicaId> for Writer {
 
 /// A dot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Mark {
+pub(crate) struct CompactDot {
     writer: Writer,
     counter: u64,
 }
 
-impl Mark {
+impl CompactDot {
     pub(crate) fn new(writer: Writer, counter: u64) -> Self {
-        Mark { writer, counter }
+        CompactDot { writer, counter }
     }
 
     pub(crate) fn dot(&self) -> Dot {
@@ -71,7 +71,7 @@ impl Mark {
 /// The writers that cells refer to, sorted by id.
 ///
 /// Unused writers are dropped when the list has doubled since the last sweep. So it holds at most twice the number of
-/// writers with live dots, plus [`UNSWEPT`]. (The replicas of the clock are bounded separately: see `admission`.)
+/// writers with live dots, plus [`SWEEP_LEN_MIN`]. (The replicas of the clock are bounded separately: see `admission`.)
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Writers {
     known: Vec<Writer>,
@@ -82,7 +82,7 @@ pub(crate) struct Writers {
 }
 
 /// Shorter lists aren't swept.
-const UNSWEPT: usize = 64;
+const SWEEP_LEN_MIN: usize = 64;
 
 impl Writers {
     pub(crate) fn writer(&mut self, id: ReplicaId) -> Writer {
@@ -94,7 +94,7 @@ impl Writers {
         let mut at = self.find(id);
         if at.is_err() && self.known.len() >= self.sweep_at {
             self.known.retain(|writer| Arc::strong_count(&writer.0) > 1);
-            self.sweep_at = (2 * self.known.len()).max(UNSWEPT);
+            self.sweep_at = (2 * self.known.len()).max(SWEEP_LEN_MIN);
             at = self.find(id);
         }
         self.last = at.unwrap_or_else(|at| {
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_dot_takes_sixteen_bytes() {
-        assert_eq!((size_of::<Dot>(), size_of::<Mark>()), (48, 16));
+        assert_eq!((size_of::<Dot>(), size_of::<CompactDot>()), (48, 16));
     }
 
     #[test]
@@ -158,16 +158,16 @@ mod tests {
         #[test]
         fn marks_compare_as_their_dots_do(dots in vec((1_u8..6, 1_u64..6), 2..20)) {
             let mut writers = [Writers::default(), Writers::default()];
-            let marks: Vec<(Dot, Mark)> = dots.into_iter().enumerate().map(|(i, (r, counter))| {
+            let compacts: Vec<(Dot, CompactDot)> = dots.into_iter().enumerate().map(|(i, (r, counter))| {
                 let dot = Dot::new(replica_id(r), counter);
-                (dot, Mark::new(writers[i % 2].writer(dot.replica), counter))
+                (dot, CompactDot::new(writers[i % 2].writer(dot.replica), counter))
             }).collect();
-            for (dot, mark) in &marks {
-                prop_assert_eq!(mark.dot(), *dot);
-                for (other_dot, other) in &marks {
-                    prop_assert_eq!(mark.cmp(other), dot.cmp(other_dot));
-                    prop_assert_eq!(mark == other, dot == other_dot);
-                    prop_assert_eq!(mark.cmp_dot(other_dot), dot.cmp(other_dot));
+            for (dot, compact) in &compacts {
+                prop_assert_eq!(compact.dot(), *dot);
+                for (other_dot, other) in &compacts {
+                    prop_assert_eq!(compact.cmp(other), dot.cmp(other_dot));
+                    prop_assert_eq!(compact == other, dot == other_dot);
+                    prop_assert_eq!(compact.cmp_dot(other_dot), dot.cmp(other_dot));
                 }
             }
         }

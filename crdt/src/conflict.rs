@@ -116,10 +116,10 @@ mod tests {
     fn conflicts_are_found_again_in_a_checkpoint() {
         let world = merged(vec![(set("map", "a"), field("x", "b")), (set("note", "a"), set("note", "b"))]);
         let before = world.replicas[0].store();
-        let mut stock = crate::Stock::default();
-        before.range(..).for_each(|(key, cell)| stock.put(key.clone(), cell.parts()));
+        let mut builder = crate::CellStoreBuilder::default();
+        before.range(..).for_each(|(key, cell)| builder.put(key.clone(), cell.parts()));
         let mut store = crate::store::CellStore::default();
-        store.load(stock, &[], Default::default());
+        store.load(builder, &[], Default::default());
         assert_eq!((store.conflicts(), store.conflicts().len()), (before.conflicts(), 2));
     }
 }

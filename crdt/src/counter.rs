@@ -11,8 +11,8 @@
 //! replaces the earlier one, and a floor of an earlier run doesn't affect a later one. Runs and floors are ordered by
 //! (start, last), and merging takes the maximum: commutative, associative, idempotent.
 
-use crate::account::{Account, Item};
 use crate::compact_dot::Writer;
+use crate::delta::{CellDelta, TermBuilder};
 use crate::read::Read;
 use crate::{Dot, Run};
 use chinwag_base::{Digest, Key, ReplicaId};
@@ -69,12 +69,12 @@ impl Counter {
         self.shares.iter().filter_map(|(writer, share)| share.run.map(|run| (writer.id(), run))).collect()
     }
 
-    pub(crate) fn join_run(&mut self, replica: ReplicaId, run: Run, account: &mut Account<'_>) {
-        self.join(replica, Share { run: Some(run), floor: None }, account);
+    pub(crate) fn join_run(&mut self, replica: ReplicaId, run: Run, delta: &mut CellDelta<'_>) {
+        self.join(replica, Share { run: Some(run), floor: None }, delta);
     }
 
-    pub(crate) fn join_floor(&mut self, replica: ReplicaId, floor: Run, account: &mut Account<'_>) {
-        self.join(replica, Share { run: None, floor: Some(floor) }, account);
+    pub(crate) fn join_floor(&mut self, replica: ReplicaId, floor: Run, delta: &mut CellDelta<'_>) {
+        self.join(replica, Share { run: None, floor: Some(floor) }, delta);
     }
 
     /// All shares, by replica.
@@ -92,23 +92,23 @@ impl Counter {
     }
 
     /// Removes a share that no longer counts and that no future entry can restore.
-    pub(crate) fn forget(&mut self, replica: ReplicaId, account: &mut Account<'_>) {
+    pub(crate) fn forget(&mut self, replica: ReplicaId, delta: &mut CellDelta<'_>) {
         if let Some(share) = self.shares.remove(&replica) {
-            account.subtract(|key| share.term(key, replica), SHARE_BYTES);
+            delta.subtract(|key| share.term(key, replica), SHARE_BYTES);
         }
     }
 
-    pub(crate) fn join(&mut self, replica: ReplicaId, other: Share, account: &mut Account<'_>) {
+    pub(crate) fn join(&mut self, replica: ReplicaId, other: Share, delta: &mut CellDelta<'_>) {
         let before = self.shares.get(&replica).copied();
         let after = before.unwrap_or_default().joined(other);
         if before == Some(after) {
             return;
         }
         if let Some(before) = before {
-            account.subtract(|key| before.term(key, replica), SHARE_BYTES);
+            delta.subtract(|key| before.term(key, replica), SHARE_BYTES);
         }
-        account.add(|key| after.term(key, replica), SHARE_BYTES);
-        self.shares.insert(account.writer(replica), after);
+        delta.add(|key| after.term(key, replica), SHARE_BYTES);
+        self.shares.insert(delta.writer(replica), after);
     }
 
     /// Recomputes the digest.
@@ -143,7 +143,7 @@ impl Share {
         if self.run.is_none() {
             return Digest::EMPTY;
         }
-        let mut item = Item::of_key("chinwag counter", key).replica(replica);
+        let mut item = TermBuilder::of_key("chinwag counter", key).replica(replica);
         for part in [self.run, self.floor] {
             item = match part {
                 Some(run) => item.number(1).run(run),

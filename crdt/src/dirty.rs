@@ -11,7 +11,7 @@ pub(crate) struct Dirty {
     /// Changed keys, each once, unordered.
     keys: Vec<Key>,
     /// Those without a cell.
-    gone: BTreeSet<Key>,
+    without_cell: BTreeSet<Key>,
 }
 
 impl Dirty {
@@ -27,13 +27,13 @@ impl Dirty {
     }
 
     /// A deleted key has a cell again. Returns whether it is marked as changed.
-    pub(crate) fn come(&mut self, key: &Key) -> bool {
-        self.gone.remove(key)
+    pub(crate) fn recreated(&mut self, key: &Key) -> bool {
+        self.without_cell.remove(key)
     }
 
     /// A changed cell was deleted. Returns whether the key wasn't in the list of deleted ones.
-    pub(crate) fn go(&mut self, key: &Key) -> bool {
-        self.gone.insert(key.clone())
+    pub(crate) fn deleted(&mut self, key: &Key) -> bool {
+        self.without_cell.insert(key.clone())
     }
 
     /// The changed keys, sorted.

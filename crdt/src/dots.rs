@@ -17,11 +17,11 @@ pub(crate) const NUMBER_BYTES: usize = 9;
 /// Counters are encoded as differences, so that consecutive ones cost a byte each, and each set has exactly one
 /// encoding.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Dots(Kept);
+pub struct Dots(Repr);
 
 /// Storage of the dots. Most writes replace one value, so a single dot needs no allocation.
 #[derive(Clone, PartialEq, Eq)]
-enum Kept {
+enum Repr {
     One(Dot),
     /// None, or more than one, so that equal sets are equal values: ascending replicas with their counters.
     Groups(Vec<(ReplicaId, Vec<u64>)>),
@@ -30,22 +30,22 @@ enum Kept {
 impl Dots {
     /// No dots.
     pub const fn new() -> Self {
-        Dots(Kept::Groups(Vec::new()))
+        Dots(Repr::Groups(Vec::new()))
     }
 
     /// Adds a dot. Returns whether it is new. Fastest in ascending order.
     pub fn insert(&mut self, dot: Dot) -> bool {
         let groups = match &mut self.0 {
-            Kept::One(one) if *one == dot => return false,
-            Kept::One(one) => {
-                self.0 = Kept::Groups(vec![(one.replica, vec![one.counter])]);
+            Repr::One(one) if *one == dot => return false,
+            Repr::One(one) => {
+                self.0 = Repr::Groups(vec![(one.replica, vec![one.counter])]);
                 return self.insert(dot);
             }
-            Kept::Groups(groups) if groups.is_empty() => {
-                self.0 = Kept::One(dot);
+            Repr::Groups(groups) if groups.is_empty() => {
+                self.0 = Repr::One(dot);
                 return true;
             }
-            Kept::Groups(groups) => groups,
+            Repr::Groups(groups) => groups,
         };
         let at = match groups.last() {
             Some((last, _)) if *last == dot.replica => Ok(groups.len() - 1),
@@ -74,8 +74,8 @@ impl Dots {
     #[inline]
     pub(crate) fn groups(&self) -> impl Iterator<Item = (ReplicaId, &[u64])> {
         let (one, groups) = match &self.0 {
-            Kept::One(dot) => (Some((dot.replica, std::slice::from_ref(&dot.counter))), &[][..]),
-            Kept::Groups(groups) => (None, groups.as_slice()),
+            Repr::One(dot) => (Some((dot.replica, std::slice::from_ref(&dot.counter))), &[][..]),
+            Repr::Groups(groups) => (None, groups.as_slice()),
         };
         one.into_iter().chain(groups.iter().map(|(replica, counters)| (*replica, counters.as_slice())))
     }
@@ -94,16 +94,16 @@ impl Dots {
             }
         }
         Ok(match groups.as_slice() {
-            [(replica, counters)] if counters.len() == 1 => Dots(Kept::One(Dot::new(*replica, counters[0]))),
-            _ => Dots(Kept::Groups(groups)),
+            [(replica, counters)] if counters.len() == 1 => Dots(Repr::One(Dot::new(*replica, counters[0]))),
+            _ => Dots(Repr::Groups(groups)),
         })
     }
 
     fn of(&self, replica: ReplicaId) -> &[u64] {
         match &self.0 {
-            Kept::One(dot) if dot.replica == replica => std::slice::from_ref(&dot.counter),
-            Kept::One(_) => &[],
-            Kept::Groups(groups) => {
+            Repr::One(dot) if dot.replica == replica => std::slice::from_ref(&dot.counter),
+            Repr::One(_) => &[],
+            Repr::Groups(groups) => {
                 let at = groups.binary_search_by_key(&replica, |(replica, _)| *replica);
                 at.map_or(&[], |at| groups[at].1.as_slice())
             }
@@ -128,7 +128,7 @@ impl Dots {
 
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
-        matches!(&self.0, Kept::Groups(groups) if groups.is_empty())
+        matches!(&self.0, Repr::Groups(groups) if groups.is_empty())
     }
 
     /// The highest counter of one replica.

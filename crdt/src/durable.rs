@@ -1,6 +1,6 @@
 //! The durable form of a replica: a checkpoint, and the log rows after it.
 
-use crate::{Bundle, Clock, Dot, Part, Promise, Session, Slice};
+use crate::{Bundle, Clock, Dot, Part, Session, Slice, TransferContext};
 use chinwag_base::{Digest, Key};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -9,26 +9,26 @@ use std::sync::Arc;
 /// One row of the log on disk. Replaying all rows in order restores the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
-    /// A session for whole cells started ([`Replica::promise`](crate::Replica::promise)).
-    Promised(Promise),
+    /// A session for whole cells started ([`Replica::begin_transfer`](crate::Replica::begin_transfer)).
+    TransferBegun(TransferContext),
     /// Some cells were merged ([`Replica::join`](crate::Replica::join)).
-    Joined(Slice),
-    /// The session was completed ([`Replica::cover`](crate::Replica::cover)).
-    Covered,
-    /// The session was abandoned ([`Replica::break_promise`](crate::Replica::break_promise)).
-    Broken,
-    /// Damaged cells were given up, because no member can restore them ([`Replica::forsake`](crate::Replica::forsake)).
-    Forsaken,
+    Slice(Slice),
+    /// The session was completed ([`Replica::complete_transfer`](crate::Replica::complete_transfer)).
+    TransferCompleted,
+    /// The session was abandoned ([`Replica::abort_transfer`](crate::Replica::break_promise)).
+    TransferAborted,
+    /// Damaged cells were given up, because no member can restore them ([`Replica::accept_damage`](crate::Replica::forsake)).
+    DamageAccepted,
     /// A damaged row.
     Lost,
     /// The entries of a bundle were applied.
     Bundle(Arc<Bundle>),
-    /// A piece of a promise that doesn't fit one row ([`Replica::promise_piece`](crate::Replica::promise_piece)).
-    Piece(Promise),
+    /// A piece of a promise that doesn't fit one row ([`Replica::apply_context_piece`](crate::Replica::promise_piece)).
+    ContextPiece(TransferContext),
 }
 
 /// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as a list,
-/// and takes them back as a [`Stock`](crate::Stock).
+/// and takes them back as a [`CellStoreBuilder`](crate::Stock).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The log position up to which rows are included.
@@ -42,7 +42,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The digest of all cells and markers, if known, including damaged ones.
     pub digest: Option<Digest>,
     /// Dots that were removed before they arrived, with their keys.
-    pub doomed: Vec<(Dot, Key)>,
+    pub pending_removals: Vec<(Dot, Key)>,
     /// Keys of damaged, unrepaired cells.
     pub damaged: BTreeSet<Key>,
     /// Cells by key, each with all its parts. A cell without parts is deleted.
@@ -52,7 +52,8 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
 impl<Cells> Checkpoint<Cells> {
     /// The same checkpoint with other cells.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
-        let Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells: _ } = self;
-        Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells }
+        let Checkpoint { position, clock, session, unsettled, digest, pending_removals, damaged, cells: _ } =
+            self;
+        Checkpoint { position, clock, session, unsettled, digest, pending_removals, damaged, cells }
     }
 }

@@ -1,7 +1,7 @@
 //! An entry: one row of the log, as sent between replicas and stored on disk.
 
 use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
-use crate::{Dot, Dots, Hlc, Kind, Lease, Lent};
+use crate::{Dot, Dots, Hlc, Kind, Lease, LeasedContent};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, REMOVED_DOTS_MAX,
 };
@@ -55,9 +55,9 @@ pub enum Effect {
     /// Enables a flag. (Disabling it is a [`Delete`](Effect::Delete).)
     Enable,
     /// A value, an element or a flag with a lease.
-    Lend {
+    Leased {
         /// The content.
-        lent: Lent,
+        content: LeasedContent,
         /// The lease.
         lease: Lease,
     },
@@ -86,7 +86,7 @@ impl Effect {
             Effect::Add { .. } | Effect::Remove => Some(Kind::Set),
             Effect::Enable => Some(Kind::Flag),
             Effect::Count { .. } | Effect::Reset { .. } => Some(Kind::Counter),
-            Effect::Lend { lent, .. } => lent.effect().kind(),
+            Effect::Leased { content, .. } => content.effect().kind(),
             Effect::Delete => None,
         }
     }
@@ -142,7 +142,7 @@ pub enum Refusal {
     SliceMalformed,
     /// It bears our own replica id, and we did not write it: two processes run with one key and generation.
     #[error("it bears our own replica id, but we did not write it")]
-    NotOurs,
+    OwnReplicaId,
     /// It claims to have seen writes of this replica that don't exist.
     #[error("it has seen our write {counter}, which we have not made")]
     FromOurFuture {
@@ -157,13 +157,13 @@ pub enum Refusal {
     },
     /// Its process life is unknown and not a present member's, and the clock has no room for more lives.
     #[error("its process life is unknown, and there are {GENERATIONS_MAX} already")]
-    TooManyLives,
+    TooManyGenerations,
     /// It would open too many gaps. Accepted once others have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]
     TooManyGaps,
     /// It removes dots that haven't arrived, and too many of those are stored. Accepted once they have arrived.
     #[error("it removes {count} writes that are not here yet, and too many of those are remembered")]
-    TooManyDoomed {
+    TooManyPendingRemovals {
         /// Number of dots that haven't arrived.
         count: usize,
     },
@@ -192,7 +192,7 @@ impl Entry {
             Effect::Set { value } => value.as_bytes().len(),
             Effect::Add { element } => element.as_bytes().len(),
             Effect::Count { .. } => RUN_BYTES,
-            Effect::Lend { lent, .. } => lent.bytes() + LEASE_BYTES,
+            Effect::Leased { content, .. } => content.bytes() + LEASE_BYTES,
             Effect::Reset { floors } => floors.len() * (REPLICA_ID_BYTES + RUN_BYTES),
         };
         HEAD_BYTES + self.key.as_str().len() + effect + self.removed.weight()
@@ -228,7 +228,7 @@ impl Entry {
                 Some(floor) => Err(Refusal::RunImpossible { run: *floor }),
                 None => Ok(()),
             },
-            Effect::Add { element } | Effect::Lend { lent: Lent::Element(element), .. }
+            Effect::Add { element } | Effect::Leased { content: LeasedContent::Element(element), .. }
                 if element.as_bytes().len() > ELEMENT_BYTES_MAX =>
             {
                 Err(Refusal::ElementTooLong { len: element.as_bytes().len() })
@@ -283,9 +283,9 @@ mod tests {
             Effect::Delete,
             Effect::Remove,
             Effect::Enable,
-            Effect::Lend { lent: Lent::Flag, lease: Lease::Life },
-            Effect::Lend {
-                lent: Lent::Value(large.clone()),
+            Effect::Leased { content: LeasedContent::Flag, lease: Lease::Ephemeral },
+            Effect::Leased {
+                content: LeasedContent::Value(large.clone()),
                 lease: Lease::Until { unix_ms: u64::MAX, ttl_ms: u64::MAX },
             },
             Effect::Set { value: large.clone() },

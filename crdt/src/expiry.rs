@@ -1,6 +1,6 @@
 //! Which of the visible values under a key expire, and when.
 
-use crate::lease::Terms;
+use crate::lease::LeaseIndex;
 use crate::{Cell, Dot, Kind, Lease, LeaseAges, Read, Replica};
 use chinwag_base::{Digest, Key, Uptime, Value, WallTime};
 use std::borrow::Cow;
@@ -26,14 +26,14 @@ impl Replica {
     /// Of a register, only the value that readers see counts. An element or a flag that was written concurrently lasts as long
     /// as the longest of its writes; a lease with an end counts as longer than one that is bound to a process.
     pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
-        let terms = self.store().terms();
+        let lease_index = self.store().lease_index();
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
-        cells.flat_map(|(key, cell)| of_cell(key, &terms.shown(key, cell), terms)).collect()
+        cells.flat_map(|(key, cell)| of_cell(key, &lease_index.shown(key, cell), lease_index)).collect()
     }
 
     /// How old the leases are, to be stored for the next process.
     pub fn lease_ages(&self) -> LeaseAges {
-        self.store().terms().ages()
+        self.store().lease_index().ages()
     }
 
     /// The visible content of one cell, without the fields beneath it, and whether the cell has hidden values too.
@@ -49,29 +49,29 @@ impl Replica {
 
     /// When the next lease ends by the wall clock.
     pub fn next_expiry(&self) -> Option<WallTime> {
-        self.store().terms().next_expiry()
+        self.store().lease_index().next_expiry()
     }
 
     /// When the ttl of the next lease elapses.
     pub fn next_due(&self) -> Option<Uptime> {
-        self.store().terms().next_due()
+        self.store().lease_index().next_due()
     }
 
     /// Writes whose ttl has elapsed, each with its key and the time since then; the oldest first.
     pub fn expired(&self) -> impl Iterator<Item = (&Key, Dot, Duration)> {
-        self.store().terms().expired()
+        self.store().lease_index().expired()
     }
 
     /// Writes with leases that last as long as their writers' process lives, by writer.
-    pub fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.store().terms().lent_for_life()
+    pub fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
+        self.store().lease_index().ephemeral_leases()
     }
 }
 
 /// The values with a lease in one cell, whose hidden dots have been removed.
-pub(crate) fn of_cell(key: &Key, cell: &Cell, terms: &Terms) -> Vec<Expiry> {
+pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<Expiry> {
     let leases: BTreeMap<Dot, Lease> =
-        cell.leases().map(|(dot, lease)| (dot, terms.by_local_clock(dot, lease))).collect();
+        cell.leases().map(|(dot, lease)| (dot, lease_index.by_local_clock(dot, lease))).collect();
     if leases.is_empty() {
         return Vec::new();
     }
@@ -94,7 +94,7 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, terms: &Terms) -> Vec<Expiry> {
 fn longer(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
     let end = |lease: &Lease| match lease {
         Lease::Until { unix_ms, .. } => Some(*unix_ms),
-        Lease::Life => None,
+        Lease::Ephemeral => None,
     };
     Some(std::cmp::max_by_key(one?, other?, end))
 }
@@ -108,17 +108,17 @@ mod tests {
     #[test]
     fn an_element_lasts_as_long_as_the_longest_of_its_writes() {
         let mut world = World::new(2);
-        let lend = |term, element| Op::Lend { term, op: Box::new(add("s", element)) };
+        let with_lease = |term, element| Op::Leased { term, op: Box::new(add("s", element)) };
         world.write(0, add("s", "lasting")).unwrap();
-        world.write(0, lend(Term::Life, "ephemeral")).unwrap();
-        world.write(0, lend(Term::Life, "timed")).unwrap();
+        world.write(0, with_lease(Term::Ephemeral, "ephemeral")).unwrap();
+        world.write(0, with_lease(Term::Ephemeral, "timed")).unwrap();
         for element in ["lasting", "timed"] {
-            let concurrent = world.write(1, lend(Term::Ms(5_000), element)).unwrap();
+            let concurrent = world.write(1, with_lease(Term::Ms(5_000), element)).unwrap();
             world.deliver(&concurrent, 0);
         }
         let expiries = world.replicas[0].expiries(&key("s"));
         let [ephemeral, timed] = &expiries[..] else { panic!("{expiries:?}") };
-        assert_eq!((&ephemeral.element, ephemeral.lease), (&Some(value("ephemeral")), Lease::Life));
+        assert_eq!((&ephemeral.element, ephemeral.lease), (&Some(value("ephemeral")), Lease::Ephemeral));
         assert_eq!(timed.element, Some(value("timed")));
         assert!(matches!(timed.lease, Lease::Until { .. }), "{timed:?}");
     }

@@ -5,13 +5,13 @@
 //! disable loses.
 
 use crate::Dot;
-use crate::account::{Account, Item};
-use crate::compact_dot::Mark;
+use crate::compact_dot::CompactDot;
+use crate::delta::{CellDelta, TermBuilder};
 use chinwag_base::{Digest, Key};
 
 /// Sorted. More than one dot only after concurrent enables.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Flag(Vec<Mark>);
+pub(crate) struct Flag(Vec<CompactDot>);
 
 impl Flag {
     pub(crate) fn is_live(&self) -> bool {
@@ -19,29 +19,29 @@ impl Flag {
     }
 
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.0.iter().map(Mark::dot)
+        self.0.iter().map(CompactDot::dot)
     }
 
-    pub(crate) fn insert(&mut self, dot: Dot, account: &mut Account<'_>) {
+    pub(crate) fn insert(&mut self, dot: Dot, delta: &mut CellDelta<'_>) {
         if let Err(at) = self.find(dot) {
-            account.add(|key| term(key, dot), size_of::<Mark>());
+            delta.add(|key| term(key, dot), size_of::<CompactDot>());
             if self.0.is_empty() {
                 self.0.reserve_exact(1);
             }
-            self.0.insert(at, account.mark(dot));
+            self.0.insert(at, delta.compact(dot));
         }
     }
 
     /// Removes a dot. Returns whether it was present.
-    pub(crate) fn remove(&mut self, dot: Dot, account: &mut Account<'_>) -> bool {
+    pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) -> bool {
         let Ok(at) = self.find(dot) else { return false };
         self.0.remove(at);
-        account.subtract(|key| term(key, dot), size_of::<Mark>());
+        delta.subtract(|key| term(key, dot), size_of::<CompactDot>());
         true
     }
 
     fn find(&self, dot: Dot) -> Result<usize, usize> {
-        self.0.binary_search_by(|mark| mark.cmp_dot(&dot))
+        self.0.binary_search_by(|compact| compact.cmp_dot(&dot))
     }
 
     /// Recomputes the digest.
@@ -51,5 +51,5 @@ impl Flag {
 }
 
 fn term(key: &Key, dot: Dot) -> Digest {
-    Item::of_key("chinwag flag", key).dot(dot).digest()
+    TermBuilder::of_key("chinwag flag", key).dot(dot).digest()
 }

@@ -21,17 +21,17 @@ pub type CellId = u64;
 const SKETCH_KEY: [u8; 16] = *b"chinwag cell ids";
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Index {
+pub(crate) struct CellIndex {
     sketch: OnceLock<Sketch>,
     /// Recent former ids with their keys: a peer that received an old id gets the current cell. Oldest first.
-    renamed: VecDeque<(CellId, Key)>,
+    former_ids: VecDeque<(CellId, Key)>,
     /// The last change, not yet in the sketch: a large set often changes many times in one commit.
     pending: Option<(Key, Digest, Digest)>,
     /// Added (1) and removed (-1) ids, not yet in the sketch: updating many at once is faster.
     changed: Vec<(CellId, i64)>,
 }
 
-/// Number of ids from which the sketch is updated without waiting for [`Index::settle`].
+/// Number of ids from which the sketch is updated without waiting for [`CellIndex::settle`].
 const CHANGED_MAX: usize = 2_048;
 
 /// The id of a cell with this digest; `None` if nothing is live in it.
@@ -41,9 +41,9 @@ pub(crate) fn id_of(sum: Digest) -> Option<CellId> {
     (sum != Digest::EMPTY).then(|| u64::from_le_bytes(*first))
 }
 
-impl Index {
-    /// Records the new digest of a key's cell. The sketch is valid after [`Index::settle`].
-    pub(crate) fn exchange(&mut self, key: &Key, before: Digest, after: Digest) {
+impl CellIndex {
+    /// Records the new digest of a key's cell. The sketch is valid after [`CellIndex::settle`].
+    pub(crate) fn record(&mut self, key: &Key, before: Digest, after: Digest) {
         if self.sketch.get().is_none() {
             return;
         }
@@ -52,7 +52,7 @@ impl Index {
             _ if before == after => {}
             _ => {
                 if let Some((key, before, after)) = self.pending.replace((key.clone(), before, after)) {
-                    self.take_up(key, before, after);
+                    self.record_change(key, before, after);
                 }
             }
         }
@@ -61,7 +61,7 @@ impl Index {
     /// Updates the sketch.
     pub(crate) fn settle(&mut self) {
         if let Some((key, before, after)) = self.pending.take() {
-            self.take_up(key, before, after);
+            self.record_change(key, before, after);
         }
         self.update();
     }
@@ -72,7 +72,7 @@ impl Index {
         }
     }
 
-    fn take_up(&mut self, key: Key, before: Digest, after: Digest) {
+    fn record_change(&mut self, key: Key, before: Digest, after: Digest) {
         if before == after {
             return;
         }
@@ -82,16 +82,16 @@ impl Index {
             self.update();
         }
         if let Some(id) = id_of(before) {
-            if self.renamed.len() >= FORMER_CELL_IDS_MAX {
-                self.renamed.pop_front();
+            if self.former_ids.len() >= FORMER_CELL_IDS_MAX {
+                self.former_ids.pop_front();
             }
-            self.renamed.push_back((id, key));
+            self.former_ids.push_back((id, key));
         }
     }
 
     /// Adds the ids of another index, none of which has been sent to a peer. Both must have built their sketch, unless this
     /// one has no ids.
-    pub(crate) fn append(&mut self, other: Index) {
+    pub(crate) fn append(&mut self, other: CellIndex) {
         match (self.sketch.get_mut(), other.sketch.get()) {
             (Some(ours), Some(theirs)) => ours.append(theirs),
             _ => self.sketch = other.sketch,
@@ -110,7 +110,7 @@ impl Index {
     }
 
     /// Recent former ids with their keys, oldest first.
-    pub(crate) fn renamed(&self) -> impl Iterator<Item = (CellId, &Key)> {
-        self.renamed.iter().map(|(id, key)| (*id, key))
+    pub(crate) fn former_ids(&self) -> impl Iterator<Item = (CellId, &Key)> {
+        self.former_ids.iter().map(|(id, key)| (*id, key))
     }
 }

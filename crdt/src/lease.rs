@@ -24,9 +24,9 @@
 mod index;
 
 pub use index::LeaseAges;
-pub(crate) use index::{LeaseChange, Terms};
+pub(crate) use index::{LeaseChange, LeaseIndex};
 
-use crate::account::{Account, Item};
+use crate::delta::{CellDelta, TermBuilder};
 use crate::{Dot, Dots, Effect};
 use chinwag_base::{Digest, Key, Value};
 use index::End;
@@ -39,7 +39,7 @@ pub enum Term {
     /// So many milliseconds from now.
     Ms(u64),
     /// As long as the process that writes it is a member.
-    Life,
+    Ephemeral,
 }
 
 /// Until when readers are shown what a write brought.
@@ -53,12 +53,12 @@ pub enum Lease {
         ttl_ms: u64,
     },
     /// As long as the process life that wrote it is a member, as the reader sees it.
-    Life,
+    Ephemeral,
 }
 
 /// What can have a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Lent {
+pub enum LeasedContent {
     /// A register's value.
     Value(Value),
     /// A set's element.
@@ -67,13 +67,13 @@ pub enum Lent {
     Flag,
 }
 
-impl Lent {
+impl LeasedContent {
     /// The part of an effect that can have a lease, if it has one.
     pub(crate) fn of(effect: &Effect) -> Option<Self> {
         match effect {
-            Effect::Set { value } => Some(Lent::Value(value.clone())),
-            Effect::Add { element } => Some(Lent::Element(element.clone())),
-            Effect::Enable => Some(Lent::Flag),
+            Effect::Set { value } => Some(LeasedContent::Value(value.clone())),
+            Effect::Add { element } => Some(LeasedContent::Element(element.clone())),
+            Effect::Enable => Some(LeasedContent::Flag),
             _ => None,
         }
     }
@@ -81,26 +81,26 @@ impl Lent {
     /// The same effect without a lease.
     pub fn effect(&self) -> Effect {
         match self {
-            Lent::Value(value) => Effect::Set { value: value.clone() },
-            Lent::Element(element) => Effect::Add { element: element.clone() },
-            Lent::Flag => Effect::Enable,
+            LeasedContent::Value(value) => Effect::Set { value: value.clone() },
+            LeasedContent::Element(element) => Effect::Add { element: element.clone() },
+            LeasedContent::Flag => Effect::Enable,
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Lent::Value(value) | Lent::Element(value) => value.as_bytes().len(),
-            Lent::Flag => 0,
+            LeasedContent::Value(value) | LeasedContent::Element(value) => value.as_bytes().len(),
+            LeasedContent::Flag => 0,
         }
     }
 }
 
 impl Lease {
     pub(crate) fn term(self, key: &Key, dot: Dot) -> Digest {
-        let item = Item::of_key("chinwag lease", key).dot(dot);
+        let item = TermBuilder::of_key("chinwag lease", key).dot(dot);
         match self {
             Lease::Until { unix_ms, ttl_ms } => item.number(1).number(unix_ms).number(ttl_ms).digest(),
-            Lease::Life => item.number(0).number(0).digest(),
+            Lease::Ephemeral => item.number(0).number(0).digest(),
         }
     }
 }
@@ -109,7 +109,7 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases(BTreeMap<Dot, Lease>);
 
-/// In the cell, and in the indexes of [`Terms`].
+/// In the cell, and in the indexes of [`LeaseIndex`].
 const LEASE_BYTES: usize =
     4 * size_of::<Dot>() + size_of::<Lease>() + 2 * size_of::<u64>() + size_of::<Key>() + size_of::<End>();
 
@@ -122,34 +122,34 @@ impl Leases {
         self.0.iter().map(|(dot, lease)| (*dot, *lease))
     }
 
-    pub(crate) fn insert(&mut self, dot: Dot, lease: Lease, account: &mut Account<'_>) {
+    pub(crate) fn insert(&mut self, dot: Dot, lease: Lease, delta: &mut CellDelta<'_>) {
         if self.0.contains_key(&dot) {
             return;
         }
         self.0.insert(dot, lease);
-        account.add(|key| lease.term(key, dot), LEASE_BYTES);
-        account.leases.push(LeaseChange { dot, lease, is_added: true });
+        delta.add(|key| lease.term(key, dot), LEASE_BYTES);
+        delta.leases.push(LeaseChange { dot, lease, is_added: true });
     }
 
-    pub(crate) fn remove(&mut self, dot: Dot, account: &mut Account<'_>) {
+    pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) {
         if let Some(lease) = self.0.remove(&dot) {
-            account.subtract(|key| lease.term(key, dot), LEASE_BYTES);
-            account.leases.push(LeaseChange { dot, lease, is_added: false });
+            delta.subtract(|key| lease.term(key, dot), LEASE_BYTES);
+            delta.leases.push(LeaseChange { dot, lease, is_added: false });
         }
     }
 }
 
 /// Hidden dots that one write removes at most, so that its entry stays within what others accept.
-const TAKEN_AWAY_MAX: usize = 4_096;
+const HIDDEN_REMOVED_MAX: usize = 4_096;
 
 /// As many of these dots as one write may remove besides others.
-pub(crate) fn some(dots: Dots) -> Dots {
-    if dots.len() <= TAKEN_AWAY_MAX { dots } else { dots.iter().take(TAKEN_AWAY_MAX).collect() }
+pub(crate) fn capped(dots: Dots) -> Dots {
+    if dots.len() <= HIDDEN_REMOVED_MAX { dots } else { dots.iter().take(HIDDEN_REMOVED_MAX).collect() }
 }
 
 /// The same, with `dot` among them.
-pub(crate) fn some_of(dots: Dots, dot: Dot) -> Dots {
-    let mut some = some(dots);
-    some.insert(dot);
-    some
+pub(crate) fn capped_with(dots: Dots, dot: Dot) -> Dots {
+    let mut dots = capped(dots);
+    dots.insert(dot);
+    dots
 }

@@ -50,17 +50,17 @@
 //!
 //! # Reading order
 //!
-//! [`dot`], [`clock`], [`entry`], [`bundle`], then `mark` (dots in memory) and the stores of the kinds, then `store` (all cells) and [`replica`]. State
+//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact` (dots in memory) and the stores of the kinds, then `store` (all cells) and [`replica`]. State
 //! without its history: [`whole`], `tell`, `join` and [`replaced`]. Refused entries, and what
 //! malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and [`packed`] (wire
 //! encoding) are independent of the rest.
 
-mod account;
 mod admission;
 mod cell;
 mod compact_dot;
 mod conflict;
 mod counter;
+mod delta;
 mod dirty;
 mod durable;
 mod flag;
@@ -96,7 +96,7 @@ pub mod transfer;
 pub use audit::{Audit, Fault};
 pub use bundle::{Bundle, Signer, UNSIGNED, Verifier};
 pub use cell::Cell;
-pub use change::{Change, What};
+pub use change::{Change, ChangeKind};
 pub use clock::Clock;
 pub use condition::{Condition, Found};
 pub use conflict::Conflict;
@@ -107,14 +107,14 @@ pub use entry::{Effect, Entry, Refusal, Run};
 pub use expiry::Expiry;
 pub use hlc::{Hlc, HlcClock};
 pub use index::CellId;
-pub use lease::{Lease, LeaseAges, Lent, Term};
+pub use lease::{Lease, LeaseAges, LeasedContent, Term};
 pub use op::{Kind, Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{Read, Sibling};
 pub use replica::{Replica, Staged};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
-pub use store::Stock;
-pub use transfer::{Extent, Place, Promise, Replaced, Session, Slice};
+pub use store::CellStoreBuilder;
+pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     /// The bundle of each entry.
-    entries: BTreeMap<ReplicaId, Shelf<Arc<Bundle>>>,
+    entries: BTreeMap<ReplicaId, ByCounter<Arc<Bundle>>>,
     /// The bundles in the order in which they were applied, with their positions.
     order: VecDeque<(u64, Arc<Bundle>)>,
     /// The position of the latest row of any kind.
@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// Counts a row without a bundle.
-    pub(crate) fn pass(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.last += 1;
         self.logged += 1;
     }
@@ -60,21 +60,21 @@ impl Log {
     pub(crate) fn push(&mut self, bundle: Arc<Bundle>) {
         self.last += 1;
         self.logged += bundle.entries().len() as u64;
-        self.keep(self.last, bundle);
+        self.insert(self.last, bundle);
     }
 
     /// Stores the bundle of an earlier row, in order of positions.
-    pub(crate) fn keep(&mut self, position: u64, bundle: Arc<Bundle>) {
+    pub(crate) fn insert(&mut self, position: u64, bundle: Arc<Bundle>) {
         if self.order.back().is_some_and(|(last, _)| *last >= position) {
             return;
         }
         self.bytes += bytes_of(&bundle);
         self.len += bundle.entries().len();
-        let shelf = self.entries.entry(bundle.first().replica).or_default();
+        let by_counter = self.entries.entry(bundle.first().replica).or_default();
         // An author that signs an entry twice, in different bundles, only makes its own entries harder to get.
         for dot in bundle.dots() {
-            if shelf.get(dot.counter).is_none() {
-                shelf.insert(dot.counter, bundle.clone());
+            if by_counter.get(dot.counter).is_none() {
+                by_counter.insert(dot.counter, bundle.clone());
             }
         }
         self.order.push_back((position, bundle));
@@ -108,13 +108,13 @@ impl Log {
             self.bytes -= bytes_of(&bundle);
             self.len -= bundle.entries().len();
             let replica = bundle.first().replica;
-            if let Some(shelf) = self.entries.get_mut(&replica) {
+            if let Some(by_counter) = self.entries.get_mut(&replica) {
                 for dot in bundle.dots() {
-                    if shelf.get(dot.counter).is_some_and(|other| Arc::ptr_eq(other, &bundle)) {
-                        shelf.remove(dot.counter);
+                    if by_counter.get(dot.counter).is_some_and(|other| Arc::ptr_eq(other, &bundle)) {
+                        by_counter.remove(dot.counter);
                     }
                 }
-                if shelf.len() == 0 {
+                if by_counter.len() == 0 {
                     self.entries.remove(&replica);
                 }
             }
@@ -151,8 +151,11 @@ impl Log {
         replica: ReplicaId,
         counters: RangeInclusive<u64>,
     ) -> impl Iterator<Item = &Arc<Entry>> {
-        let found =
-            self.entries.get(&replica).into_iter().flat_map(move |shelf| shelf.range(counters.clone()));
+        let found = self
+            .entries
+            .get(&replica)
+            .into_iter()
+            .flat_map(move |by_counter| by_counter.range(counters.clone()));
         found.filter_map(move |(counter, bundle)| bundle.entry(Dot::new(replica, counter)))
     }
 }
@@ -211,20 +214,20 @@ impl Replica {
 
 /// What belongs to the entries of one writer, by counter. They usually arrive in order, and leave from one of the two ends.
 #[derive(Debug)]
-pub(crate) struct Shelf<T> {
+pub(crate) struct ByCounter<T> {
     /// Of entries that arrived after all earlier ones: ascending.
     in_order: VecDeque<(u64, T)>,
     /// Of entries that arrived late.
     late: BTreeMap<u64, T>,
 }
 
-impl<T> Default for Shelf<T> {
+impl<T> Default for ByCounter<T> {
     fn default() -> Self {
-        Shelf { in_order: VecDeque::new(), late: BTreeMap::new() }
+        ByCounter { in_order: VecDeque::new(), late: BTreeMap::new() }
     }
 }
 
-impl<T> Shelf<T> {
+impl<T> ByCounter<T> {
     pub(crate) fn len(&self) -> usize {
         self.in_order.len() + self.late.len()
     }
@@ -303,20 +306,20 @@ mod tests {
         ) {
             let mut log = Log::default();
             // The dots that arrived, with their positions.
-            let mut came: Vec<(u64, Dot)> = Vec::new();
+            let mut arrived: Vec<(u64, Dot)> = Vec::new();
             for (replica, counter, len) in bundles {
                 let dots: Vec<Dot> = (counter..counter + len).map(|n| Dot::new(replica_id(replica), n)).collect();
-                if !came.iter().any(|(_, dot)| dots.contains(dot)) {
+                if !arrived.iter().any(|(_, dot)| dots.contains(dot)) {
                     let entries = dots.iter().map(|dot| entry(*dot)).collect();
                     log.push(Arc::new(Bundle::new(entries, Signature::from_bytes([7; 64])).unwrap()));
-                    came.extend(dots.into_iter().map(|dot| (log.last(), dot)));
+                    arrived.extend(dots.into_iter().map(|dot| (log.last(), dot)));
                 }
             }
             for cut in cuts {
                 log.cut(cut);
-                let kept: Vec<(u64, Dot)> = came.iter().copied().filter(|(at, _)| *at > log.floor()).collect();
+                let kept: Vec<(u64, Dot)> = arrived.iter().copied().filter(|(at, _)| *at > log.floor()).collect();
                 prop_assert!(log.after(0).eq(kept.iter().copied()));
-                prop_assert!(came.iter().all(|at| log.get(at.1).is_some() == kept.contains(at)));
+                prop_assert!(arrived.iter().all(|at| log.get(at.1).is_some() == kept.contains(at)));
                 prop_assert_eq!(log.len(), kept.len());
                 for replica in (1..4).map(replica_id) {
                     let mut expected: Vec<Dot> = kept.iter().map(|(_, dot)| *dot).filter(|dot| {

@@ -30,7 +30,7 @@ impl Replica {
         cell: &Cell,
         rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
     ) -> Option<Read> {
-        let own = self.store().terms().shown(key, cell).read();
+        let own = self.store().lease_index().shown(key, cell).read();
         let mut fields = Vec::new();
         while let Some(&(next, cell)) = rest.peek()
             && let Some(name) = next.step_from(key)
@@ -69,7 +69,7 @@ impl Replica {
     /// on all replicas, and every change changes the version.
     pub fn version(&self, key: &Key) -> Option<Digest> {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
-        let version = |(key, cell)| match self.store().terms().shown(key, cell) {
+        let version = |(key, cell)| match self.store().lease_index().shown(key, cell) {
             Cow::Borrowed(stored) => stored.is_live().then_some(stored.sum),
             Cow::Owned(copy) => copy.is_live().then(|| copy.digest(key)),
         };
@@ -132,6 +132,6 @@ impl Replica {
     }
 
     fn shows(&self, key: &Key, cell: &Cell) -> bool {
-        self.store().terms().shown(key, cell).is_live()
+        self.store().lease_index().shown(key, cell).is_live()
     }
 }

@@ -59,7 +59,7 @@ pub enum Op {
         key: Key,
     },
     /// Writes a value, an element or a flag with a lease.
-    Lend {
+    Leased {
         /// The duration.
         term: Term,
         /// The operation.
@@ -85,7 +85,7 @@ impl Op {
             | Op::Remove { key, .. }
             | Op::Enable { key }
             | Op::Disable { key } => key,
-            Op::If { op, .. } | Op::Lend { op, .. } => op.key(),
+            Op::If { op, .. } | Op::Leased { op, .. } => op.key(),
         }
     }
 
@@ -103,7 +103,7 @@ impl Op {
                     conditions.push(condition);
                     op
                 }
-                Op::Lend { term: how_long, op } => {
+                Op::Leased { term: how_long, op } => {
                     term.get_or_insert(*how_long);
                     op
                 }
@@ -120,7 +120,7 @@ impl Op {
             Op::Add { .. } | Op::Remove { .. } => Some(Kind::Set),
             Op::Enable { .. } | Op::Disable { .. } => Some(Kind::Flag),
             Op::Delete { .. } => None,
-            Op::Lend { op, .. } | Op::If { op, .. } => op.kind(),
+            Op::Leased { op, .. } | Op::If { op, .. } => op.kind(),
         }
     }
 
@@ -161,7 +161,7 @@ impl Op {
                 Ok((Effect::Delete, seen))
             }
             Op::Delete { key, .. } => Err(OpError::NoSuchKey { key: key.clone() }),
-            Op::If { op, .. } | Op::Lend { op, .. } => op.plan(cell, dot),
+            Op::If { op, .. } | Op::Leased { op, .. } => op.plan(cell, dot),
         }
     }
 
@@ -179,7 +179,7 @@ impl Op {
             }
             Op::Remove { .. } => Outcome::Elements { changed: true, len: len.saturating_sub(1) },
             Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
-            Op::If { op, .. } | Op::Lend { op, .. } => op.outcome(cell),
+            Op::If { op, .. } | Op::Leased { op, .. } => op.outcome(cell),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Doomed dots: removed before they arrived. (The crate documentation explains why they are kept.)
 
 use crate::Dot;
-use crate::account::Item;
+use crate::delta::TermBuilder;
 use chinwag_base::{Digest, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// exactly one, unless a sender is malicious. The markers are dropped when the dot's entry arrives, whatever its key.
 /// So they too depend only on the set of applied entries.
 #[derive(Debug, Default)]
-pub(crate) struct Doomed {
+pub(crate) struct PendingRemovals {
     dots: BTreeMap<Dot, BTreeSet<Key>>,
     count: usize,
     digest: Digest,
 }
 
-const NOTE_BYTES: usize = size_of::<Dot>() + size_of::<BTreeSet<Key>>() + 2 * size_of::<Key>();
+const PENDING_REMOVAL_BYTES: usize = size_of::<Dot>() + size_of::<BTreeSet<Key>>() + 2 * size_of::<Key>();
 
-impl Doomed {
+impl PendingRemovals {
     pub(crate) fn contains(&self, dot: Dot, key: &Key) -> bool {
         self.dots.get(&dot).is_some_and(|keys| keys.contains(key))
     }
@@ -52,12 +52,12 @@ impl Doomed {
     }
 
     /// All pairs of dot and key.
-    pub(crate) fn notes(&self) -> Vec<(Dot, Key)> {
+    pub(crate) fn to_vec(&self) -> Vec<(Dot, Key)> {
         self.iter().map(|(dot, key)| (dot, key.clone())).collect()
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.count * NOTE_BYTES
+        self.count * PENDING_REMOVAL_BYTES
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -71,5 +71,5 @@ impl Doomed {
 }
 
 fn term(key: &Key, dot: Dot) -> Digest {
-    Item::of_key("chinwag doomed", key).dot(dot).digest()
+    TermBuilder::of_key("chinwag doomed", key).dot(dot).digest()
 }

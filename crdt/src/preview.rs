@@ -1,10 +1,10 @@
 //! Planning local operations against the committed cells and the staged entries.
 
-use crate::lease::some;
+use crate::lease::capped;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
-use crate::{Cell, Dot, Dots, Effect, Found, Hlc, Kind, Lease, Lent, Op, OpError, Outcome, Term};
+use crate::{Cell, Dot, Dots, Effect, Found, Hlc, Kind, Lease, LeasedContent, Op, OpError, Outcome, Term};
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Key};
 use std::borrow::Cow;
@@ -70,14 +70,14 @@ impl<'a> Preview<'a> {
                 let (mut effect, mut removed) = bare.plan(&shown, dot)?;
                 outcome = bare.outcome(&shown);
                 if let Some(term) = term {
-                    effect = lend(key, &effect, term, now)?;
+                    effect = with_lease(key, &effect, term, now)?;
                 }
-                removed.extend(self.hidden_in_the_way(bare).iter());
+                removed.extend(self.conflicting_hidden_dots(bare).iter());
                 let mut plans = vec![(key.clone(), (effect, removed))];
-                plans.extend(self.plan_way(key));
+                plans.extend(self.plan_hidden_removals(key));
                 plans
             }
-            _ => return Err(OpError::NotForATime { key: key.clone() }),
+            _ => return Err(OpError::NotLeasable { key: key.clone() }),
         };
         Ok((plans, outcome))
     }
@@ -97,21 +97,21 @@ impl<'a> Preview<'a> {
 
     /// The cell of a key, as readers will see it.
     pub(crate) fn shown(&mut self, key: &Key) -> Cow<'_, Cell> {
-        self.cells.terms().shown(key, self.staging.view(key, self.cells))
+        self.cells.lease_index().shown(key, self.staging.view(key, self.cells))
     }
 
     /// The dots of a key that may be deleted along with `dot`, whose lease is over for good.
     pub(crate) fn deletable(&mut self, key: &Key, dot: Dot) -> Dots {
-        self.cells.terms().deletable(self.staging.view(key, self.cells), dot)
+        self.cells.lease_index().deletable(self.staging.view(key, self.cells), dot)
     }
 
     /// The dots of a key that will be present but hidden.
     fn hidden(&mut self, key: &Key) -> Dots {
-        self.cells.terms().hidden(self.staging.view(key, self.cells))
+        self.cells.lease_index().hidden(self.staging.view(key, self.cells))
     }
 
     fn keys_beneath(&mut self, key: &Key) -> BTreeSet<Key> {
-        self.staging.sort(self.cells.doomed());
+        self.staging.sort(self.cells.pending_removals());
         let committed = self.cells.beneath(key).map(|(key, _)| key);
         committed.chain(self.staging.keys_beneath(key)).cloned().collect()
     }
@@ -162,11 +162,11 @@ impl<'a> Preview<'a> {
         };
         let mut plans = Vec::new();
         for target in if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) } {
-            let (cell, terms) = (self.staging.view(&target, self.cells), self.cells.terms());
-            let shown = terms.shown(&target, cell);
+            let (cell, lease_index) = (self.staging.view(&target, self.cells), self.cells.lease_index());
+            let shown = lease_index.shown(&target, cell);
             for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
                 let (effect, mut removed) = plan_delete(live, &shown);
-                removed.extend(some(terms.hidden(cell)).iter());
+                removed.extend(capped(lease_index.hidden(cell)).iter());
                 plans.push((target.clone(), (effect, removed)));
             }
         }
@@ -177,27 +177,27 @@ impl<'a> Preview<'a> {
     }
 
     /// Hidden dots that must not reappear beside the new value of an operation.
-    fn hidden_in_the_way(&mut self, op: &Op) -> Dots {
+    fn conflicting_hidden_dots(&mut self, op: &Op) -> Dots {
         let cell = self.staging.view(op.key(), self.cells);
-        let hidden = self.cells.terms().hidden(cell);
-        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else { return some(hidden) };
+        let hidden = self.cells.lease_index().hidden(cell);
+        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else { return capped(hidden) };
         match cell.set() {
             // A set has room for its other elements, which may still be visible on other replicas.
             Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
                 let others: BTreeSet<Dot> =
                     set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
-                some(hidden.iter().filter(|dot| !others.contains(dot)).collect())
+                capped(hidden.iter().filter(|dot| !others.contains(dot)).collect())
             }
-            _ => some(hidden),
+            _ => capped(hidden),
         }
     }
 
     /// The writes that remove hidden content above and beneath a key, where its kind would conflict.
-    fn plan_way(&mut self, key: &Key) -> Vec<(Key, Plan)> {
+    fn plan_hidden_removals(&mut self, key: &Key) -> Vec<(Key, Plan)> {
         let mut keys: BTreeSet<Key> = self.keys_beneath(key);
         keys.extend(key.parents());
         let plan = |key: Key| {
-            let hidden = some(self.hidden(&key));
+            let hidden = capped(self.hidden(&key));
             (!hidden.is_empty()).then_some((key, (Effect::Delete, hidden)))
         };
         keys.into_iter().filter_map(plan).collect()
@@ -205,11 +205,11 @@ impl<'a> Preview<'a> {
 }
 
 /// The same effect with a lease.
-fn lend(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
-    let lent = Lent::of(effect).ok_or_else(|| OpError::NotForATime { key: key.clone() })?;
+fn with_lease(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
+    let content = LeasedContent::of(effect).ok_or_else(|| OpError::NotLeasable { key: key.clone() })?;
     let lease = match term {
         Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
-        Term::Life => Lease::Life,
+        Term::Ephemeral => Lease::Ephemeral,
     };
-    Ok(Effect::Lend { lent, lease })
+    Ok(Effect::Leased { content, lease })
 }

@@ -3,8 +3,8 @@
 //! A multi-value register (Almeida et al. 2018, section 7.3). A write removes the dots that it has seen, so there is
 //! one dot unless writes were concurrent.
 
-use crate::account::{Account, Item};
-use crate::compact_dot::Mark;
+use crate::compact_dot::CompactDot;
+use crate::delta::{CellDelta, TermBuilder};
 use crate::read::{Read, Sibling};
 use crate::{Dot, Hlc};
 use chinwag_base::{Digest, Key, Value};
@@ -25,12 +25,12 @@ pub(crate) enum Register {
 pub(crate) struct Stored {
     pub(crate) value: Value,
     hlc: Hlc,
-    mark: Mark,
+    compact: CompactDot,
 }
 
 impl Stored {
     pub(crate) fn dot(&self) -> Dot {
-        self.mark.dot()
+        self.compact.dot()
     }
 
     pub(crate) fn sibling(&self) -> Sibling {
@@ -38,8 +38,8 @@ impl Stored {
     }
 
     /// The order of concurrent values. Total, because dots are unique.
-    fn rank(&self) -> (Hlc, &Mark) {
-        (self.hlc, &self.mark)
+    fn rank(&self) -> (Hlc, &CompactDot) {
+        (self.hlc, &self.compact)
     }
 
     fn bytes(&self) -> usize {
@@ -47,7 +47,7 @@ impl Stored {
     }
 
     fn term(&self, key: &Key) -> Digest {
-        Item::of_key("chinwag register", key)
+        TermBuilder::of_key("chinwag register", key)
             .dot(self.dot())
             .number(self.hlc.bits())
             .bytes(self.value.as_bytes())
@@ -77,10 +77,10 @@ impl Register {
         self.stored().iter().map(Stored::dot)
     }
 
-    pub(crate) fn insert(&mut self, Sibling { value, hlc, dot }: Sibling, account: &mut Account<'_>) {
+    pub(crate) fn insert(&mut self, Sibling { value, hlc, dot }: Sibling, delta: &mut CellDelta<'_>) {
         let Err(at) = self.find(dot) else { return };
-        let stored = Stored { value, hlc, mark: account.mark(dot) };
-        account.add(|key| stored.term(key), stored.bytes());
+        let stored = Stored { value, hlc, compact: delta.compact(dot) };
+        delta.add(|key| stored.term(key), stored.bytes());
         *self = match std::mem::take(self) {
             Register::Empty => Register::One(stored),
             Register::One(one) if at == 0 => Register::Many(vec![stored, one]),
@@ -93,25 +93,25 @@ impl Register {
     }
 
     /// Removes a dot. Returns its value. `is_alone` means that the cell contains nothing else than this register.
-    pub(crate) fn remove(&mut self, dot: Dot, is_alone: bool, account: &mut Account<'_>) -> Option<Value> {
+    pub(crate) fn remove(&mut self, dot: Dot, is_alone: bool, delta: &mut CellDelta<'_>) -> Option<Value> {
         let at = self.find(dot).ok()?;
-        let gone = match std::mem::take(self) {
+        let removed = match std::mem::take(self) {
             Register::Empty => return None,
             Register::One(one) => one,
             Register::Many(mut many) => {
-                let gone = many.remove(at);
+                let removed = many.remove(at);
                 *self = match many.len() {
                     1 => many.pop().map_or(Register::Empty, Register::One),
                     _ => Register::Many(many),
                 };
-                gone
+                removed
             }
         };
         match is_alone && !self.is_live() {
-            true => account.subtract_all(gone.bytes()),
-            false => account.subtract(|key| gone.term(key), gone.bytes()),
+            true => delta.subtract_all(removed.bytes()),
+            false => delta.subtract(|key| removed.term(key), removed.bytes()),
         }
-        Some(gone.value)
+        Some(removed.value)
     }
 
     /// The value that readers see.
@@ -132,6 +132,6 @@ impl Register {
     }
 
     fn find(&self, dot: Dot) -> Result<usize, usize> {
-        self.stored().binary_search_by(|stored| stored.mark.cmp_dot(&dot))
+        self.stored().binary_search_by(|stored| stored.compact.cmp_dot(&dot))
     }
 }

@@ -11,16 +11,16 @@
 //! Only this file changes a replica. Its parts receive what they need as arguments, and other files read it.
 
 use crate::audit::Audit;
-use crate::lease::{LeaseAges, some_of};
+use crate::lease::{LeaseAges, capped_with};
 use crate::log::Log;
 use crate::op::Plan;
 use crate::preview::Preview;
 use crate::staging::Staging;
-use crate::store::{CellStore, Stock};
-use crate::transfer::{Extent, Promise, Session, Slice};
+use crate::store::{CellStore, CellStoreBuilder};
+use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{
-    Bundle, Change, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Op, OpError, Outcome, Read,
-    Refusal, Replaced, Row, Signer, What,
+    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Op, OpError, Outcome,
+    Read, Refusal, Replaced, Row, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -45,7 +45,7 @@ pub struct Replica {
     /// Computed on first use, then updated incrementally. Not computed during recovery.
     clock_digest: OnceLock<Digest>,
     /// Number of process lives in the clock.
-    lives: usize,
+    generations: usize,
     cells: CellStore,
     staging: Staging,
     log: Log,
@@ -71,7 +71,7 @@ pub enum Staged {
     /// All of it is already applied or staged. Nothing changed.
     Duplicate,
     /// A running transfer of whole cells covers new entries. Nothing changed.
-    Promised,
+    InTransfer,
     /// Refused. Nothing changed.
     Refused(Refusal),
 }
@@ -80,14 +80,14 @@ impl Replica {
     /// An empty replica. `me` must not have written before, except for entries that will be recovered.
     pub fn new(me: ReplicaId) -> Self {
         let mut cells = CellStore::default();
-        cells.terms_mut().set_present(me.node, Some(me.generation));
+        cells.lease_index_mut().set_present(me.node, Some(me.generation));
         Replica {
             me,
             hlc: HlcClock::new(),
             next: 1,
             clock: Clock::new(),
             clock_digest: OnceLock::new(),
-            lives: 0,
+            generations: 0,
             cells,
             staging: Staging::default(),
             log: Log::default(),
@@ -217,7 +217,7 @@ impl Replica {
         if !over.contains(dot) {
             return Ok(None);
         }
-        let over = some_of(over, dot);
+        let over = capped_with(over, dot);
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
@@ -233,11 +233,11 @@ impl Replica {
         if let Some(session) = &self.session
             && self.missing(&bundle).any(|entry| session.clock.covers(entry.dot))
         {
-            return Staged::Promised;
+            return Staged::InTransfer;
         }
         let before = self.staging.entries().len();
         for entry in bundle.entries() {
-            if self.is_here(entry.dot) {
+            if self.is_known(entry.dot) {
                 continue;
             }
             if let Err(refusal) = self.admit(entry) {
@@ -259,11 +259,11 @@ impl Replica {
 
     /// The entries of a bundle that are neither applied nor staged.
     pub(crate) fn missing<'a>(&'a self, bundle: &'a Bundle) -> impl Iterator<Item = &'a Arc<Entry>> {
-        bundle.entries().iter().filter(|entry| !self.is_here(entry.dot))
+        bundle.entries().iter().filter(|entry| !self.is_known(entry.dot))
     }
 
     /// Whether the entry with this dot is applied or staged.
-    pub(crate) fn is_here(&self, dot: Dot) -> bool {
+    pub(crate) fn is_known(&self, dot: Dot) -> bool {
         self.clock.covers(dot) || self.staging.contains(dot)
     }
 
@@ -314,19 +314,19 @@ impl Replica {
     }
 
     /// Applies an entry to the cells, and covers its dot, once. The caller must log its bundle and settle the index.
-    fn apply(&mut self, entry: &Entry) -> What {
-        let Some(is_first) = self.clock.cover(entry.dot) else { return What::NoEffect };
-        self.lives += usize::from(is_first);
+    fn apply(&mut self, entry: &Entry) -> ChangeKind {
+        let Some(is_first) = self.clock.cover(entry.dot) else { return ChangeKind::NoEffect };
+        self.generations += usize::from(is_first);
         if entry.dot.replica == self.me {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
-        let is_doomed = self.cells.redeem(entry.dot).contains(&entry.key);
+        let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
         for dot in entry.removed.iter() {
             if !self.cells.has_seen(&self.clock, &entry.key, dot) {
-                self.cells.doom(dot, &entry.key);
+                self.cells.add_pending_removal(dot, &entry.key);
             }
         }
-        self.cells.alter(&entry.key, |cell, account| cell.apply(entry, is_doomed, account))
+        self.cells.alter(&entry.key, |cell, delta| cell.apply(entry, is_removed, delta))
     }
 }
 
@@ -335,35 +335,37 @@ impl Replica {
     /// Opens a session, replacing any other. The cells are sent by replicas that cover the whole clock of the promise;
     /// entries that it covers aren't accepted until the session ends. Nothing may be staged. Returns the visible
     /// changes, which only an abandoned earlier session can cause.
-    pub fn promise(&mut self, promise: Promise) -> Vec<Change> {
-        let Promise { clock, doomed, floors } = promise;
+    pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
+        let TransferContext { clock, pending_removals, floors } = context;
         self.session = Some(Session { clock, done: None });
-        self.promise_piece(&Promise { clock: Clock::new(), doomed, floors })
+        self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, floors })
     }
 
     /// The doomed dots of a promise that this replica hasn't marked, as a piece without a clock.
-    pub fn missing_markers(&self, promise: Promise) -> Promise {
-        let mut doomed = promise.doomed;
-        doomed.retain(|(dot, key)| !self.clock.covers(*dot) && !self.cells.doomed().contains(*dot, key));
-        Promise { doomed, ..Promise::default() }
+    pub fn missing_markers(&self, context: TransferContext) -> TransferContext {
+        let mut pending_removals = context.pending_removals;
+        pending_removals.retain(|(dot, key)| {
+            !self.clock.covers(*dot) && !self.cells.pending_removals().contains(*dot, key)
+        });
+        TransferContext { pending_removals, ..TransferContext::default() }
     }
 
     /// Applies the markers of a piece of a promise, and adds its clock to that of the open session, if any. Pieces with
-    /// markers precede [`promise`](Replica::promise); those with a clock follow it, in the same commit. Nothing may be
+    /// markers precede [`begin_transfer`](Replica::begin_transfer); those with a clock follow it, in the same commit. Nothing may be
     /// staged. Returns the visible changes.
-    pub fn promise_piece(&mut self, piece: &Promise) -> Vec<Change> {
-        self.log.pass();
+    pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
+        self.log.advance();
         self.unsettled |= piece.has_markers();
         if let Some(session) = &mut self.session {
             session.clock.merge(&piece.clock);
         }
-        self.cells.expect(piece, &self.clock)
+        self.cells.apply_context(piece, &self.clock)
     }
 
     /// Abandons the session, which must be durable before promised entries are accepted. Merged cells stay; the clock
     /// doesn't cover them.
-    pub fn break_promise(&mut self) {
-        self.log.pass();
+    pub fn abort_transfer(&mut self) {
+        self.log.advance();
         self.session = None;
     }
 
@@ -372,7 +374,7 @@ impl Replica {
     /// writes with these dots.
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
-        [Row::Promised(Promise::of_clock(clock)), Row::Covered]
+        [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
     }
 
     /// Whether received cells may contain more than our clock covers, because their senders covered more than the
@@ -394,7 +396,7 @@ impl Replica {
     /// Merges whole cells with ours, under the session's clock and our own. Without a session nothing happens. Nothing
     /// may be staged. Returns the visible changes.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
-        self.log.pass();
+        self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
         let changes = self.cells.join(slice, &self.clock, &session.clock);
         changes.iter().filter_map(|change| change.hlc).for_each(|hlc| self.hlc.recover(hlc));
@@ -407,20 +409,20 @@ impl Replica {
 
     /// Ends the session: everything has been compared, so the cells contain everything that its clock covers. Without a
     /// session nothing happens. Nothing may be staged. Returns the replicas whose part of our clock has changed.
-    pub fn cover(&mut self) -> Vec<ReplicaId> {
-        self.log.pass();
+    pub fn complete_transfer(&mut self) -> Vec<ReplicaId> {
+        self.log.advance();
         let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
         let mut changed = Vec::new();
         let replicas: Vec<ReplicaId> = clock.replicas().collect();
-        self.clock.expect(&replicas);
+        self.clock.reserve(&replicas);
         for replica in replicas {
-            if !self.has_room_for_life(replica) {
+            if !self.can_add_generation(replica) {
                 continue;
             }
             let is_first = self.clock.last(replica) == 0;
             let before = self.clock.term(replica);
             self.clock.merge_replica(&clock, replica, CLOCK_GAPS_MAX);
-            self.lives += usize::from(is_first && self.clock.last(replica) > 0);
+            self.generations += usize::from(is_first && self.clock.last(replica) > 0);
             if replica == self.me {
                 self.next = self.next.max(self.clock.last(replica).saturating_add(1));
             }
@@ -431,9 +433,9 @@ impl Replica {
         // A promise isn't signed, so it may cover writes that its sender never had, even if no cell differed. The difference
         // to their writer must then lead to another transfer instead of counting as corruption.
         self.unsettled |= changed.iter().any(|replica| *replica != self.me);
-        self.clock.settle();
+        self.clock.drop_empty();
         self.clock_digest = OnceLock::new();
-        self.cells.forget_notes(&self.clock);
+        self.cells.drop_applied_removals(&self.clock);
         changed
     }
 
@@ -447,10 +449,10 @@ impl Replica {
     }
 
     /// Gives up on damaged cells that no member can restore: their remaining content becomes valid.
-    pub fn forsake(&mut self) {
-        self.log.pass();
+    pub fn accept_damage(&mut self) {
+        self.log.advance();
         self.cells.damaged().clone().iter().for_each(|key| self.cells.repair(key));
-        self.cells.forget_notes(&self.clock);
+        self.cells.drop_applied_removals(&self.clock);
     }
 
     /// Drops the floors of replicas for which `is_over` returns true. It must ensure that our *clock* covers everything
@@ -478,7 +480,7 @@ impl Replica {
             session: self.session.clone(),
             unsettled: self.unsettled,
             digest: Some(self.digest()),
-            doomed: self.cells.doomed().notes(),
+            pending_removals: self.cells.pending_removals().to_vec(),
             damaged: self.cells.damaged().clone(),
             cells: self.cells.take_changes(),
         }
@@ -490,17 +492,18 @@ impl Replica {
     }
 
     /// Loads a complete checkpoint at start-up, before any log row. Invalid parts are ignored.
-    pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<Stock>>) {
+    pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<CellStoreBuilder>>) {
         self.recovered = checkpoint.position;
         self.log.skip_to(checkpoint.position + 1);
         self.log.cut(checkpoint.position);
         self.next = self.next.max(checkpoint.clock.last(self.me).saturating_add(1));
-        self.lives = checkpoint.clock.len();
+        self.generations = checkpoint.clock.len();
         self.clock = checkpoint.clock;
         self.clock_digest = OnceLock::new();
         self.session = checkpoint.session;
         self.unsettled = checkpoint.unsettled;
-        let newest = self.cells.load(checkpoint.cells.into(), &checkpoint.doomed, checkpoint.damaged);
+        let newest =
+            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.damaged);
         self.hlc.recover(newest);
     }
 
@@ -518,20 +521,20 @@ impl Replica {
         match row {
             Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
             _ if position <= self.recovered => return false,
-            Row::Promised(promise) => drop(self.promise(promise)),
-            Row::Piece(piece) => drop(self.promise_piece(&piece)),
-            Row::Joined(slice) => drop(self.join(&slice)),
+            Row::TransferBegun(context) => drop(self.begin_transfer(context)),
+            Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
+            Row::Slice(slice) => drop(self.join(&slice)),
             // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is
             // missing, so the session's end would claim too much.
-            Row::Covered if self.has_lost_rows => self.break_promise(),
-            Row::Covered => drop(self.cover()),
-            Row::Broken => self.break_promise(),
-            Row::Forsaken => self.forsake(),
+            Row::TransferCompleted if self.has_lost_rows => self.abort_transfer(),
+            Row::TransferCompleted => drop(self.complete_transfer()),
+            Row::TransferAborted => self.abort_transfer(),
+            Row::DamageAccepted => self.accept_damage(),
             Row::Lost => {
                 // Cells transferred around the lost row may be incomplete, so neither this session nor later ones may
                 // extend the clock.
                 self.has_lost_rows = true;
-                self.break_promise();
+                self.abort_transfer();
                 return false;
             }
         }
@@ -548,7 +551,7 @@ impl Replica {
         if position <= self.recovered {
             let is_included = bundle.dots().all(|dot| self.clock.covers(dot));
             if is_included {
-                self.log.keep(position, bundle);
+                self.log.insert(position, bundle);
             }
             return is_included;
         }
@@ -562,33 +565,35 @@ impl Replica {
 impl Replica {
     /// This replica's clock reads `wall`: hides whatever has a lease that is over. To be called only once the clock is known.
     pub fn pass_time(&mut self, wall: WallTime) {
-        self.cells.terms_mut().pass_time(wall.unix_ms());
+        self.cells.lease_index_mut().pass_time(wall.unix_ms());
     }
 
     /// The node has run for `uptime`: hides the leases whose ttl has elapsed, and allows their deletion.
     pub fn pass_uptime(&mut self, uptime: Uptime) {
-        self.cells.terms_mut().pass_uptime(uptime);
+        self.cells.lease_index_mut().pass_uptime(uptime);
     }
 
     /// Restores the uptime and the ages of the recovered leases, at the end of start-up.
     pub fn recover_lease_ages(&mut self, ages: &LeaseAges) {
-        self.cells.terms_mut().recover_ages(ages);
+        self.cells.lease_index_mut().recover_ages(ages);
     }
 
     /// Sets which process life of a node is a member now; none if no life is. Our own always is.
-    pub fn set_present(&mut self, node: NodeId, life: Option<Generation>) {
+    pub fn set_present(&mut self, node: NodeId, generation: Option<Generation>) {
         if node != self.me.node {
-            self.cells.terms_mut().set_present(node, life);
+            self.cells.lease_index_mut().set_present(node, generation);
         }
     }
 
     /// The cells in which values may have been hidden, shown again or removed as hidden since the last call, which no [`Change`]
     /// describes. Each comes with the contents that the changes so far may suggest: the stored one, including hidden values, and
     /// the one before each entry that removed values of another kind.
-    pub fn take_toggled(&mut self) -> Vec<(Key, Vec<Read>)> {
-        let mut toggled = self.cells.terms_mut().take_toggled();
-        toggled.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
-        toggled.into_iter().collect()
+    pub fn take_visibility_changes(&mut self) -> Vec<(Key, Vec<Read>)> {
+        let mut visibility_changes = self.cells.lease_index_mut().take_visibility_changes();
+        visibility_changes
+            .iter_mut()
+            .for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
+        visibility_changes.into_iter().collect()
     }
 
     /// A write also removes the values of other kinds that are hidden from its writer, and its change names only one kind.
@@ -600,7 +605,7 @@ impl Replica {
         let kind = entry.effect.kind().or_else(|| cell.kinds().next());
         if cell.leases().next().is_some() && cell.kinds().any(|other| Some(other) != kind) {
             let before = cell.read();
-            self.cells.terms_mut().toggle(&entry.key).extend(before);
+            self.cells.lease_index_mut().note_visibility_change(&entry.key).extend(before);
         }
     }
 }
@@ -620,12 +625,14 @@ impl Replica {
     }
 
     /// Whether the clock may cover writes of a process life.
-    pub(crate) fn has_room_for_life(&self, life: ReplicaId) -> bool {
-        self.lives < GENERATIONS_MAX || self.clock.last(life) > 0 || self.cells.terms().is_present(life)
+    pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
+        self.generations < GENERATIONS_MAX
+            || self.clock.last(writer) > 0
+            || self.cells.lease_index().is_present(writer)
     }
 
     /// Whether the memory limit allows so many more received bytes.
-    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Refusal> {
         let state = self.cells.bytes();
         let is_full = state + self.staging.bytes() + bytes > self.bytes_max.saturating_mul(2);
         if is_full { Err(Refusal::StateFull { bytes: state }) } else { Ok(()) }
@@ -677,8 +684,8 @@ impl Replica {
     }
 
     /// Number of removed dots that haven't arrived. Zero once everything that peers have seen is here.
-    pub fn doomed(&self) -> usize {
-        self.cells.doomed().len()
+    pub fn pending_removals(&self) -> usize {
+        self.cells.pending_removals().len()
     }
 
     /// Estimated memory of the committed state in bytes: the cells with their values, without the log.

@@ -5,8 +5,8 @@
 //! one. So an element that is never removed has one dot, and a concurrent remove loses.
 
 use crate::Dot;
-use crate::account::{Account, Item};
-use crate::compact_dot::{Mark, Writer};
+use crate::compact_dot::{CompactDot, Writer};
+use crate::delta::{CellDelta, TermBuilder};
 use crate::read::Read;
 use chinwag_base::{Digest, Key, Value};
 use std::collections::BTreeMap;
@@ -16,44 +16,44 @@ use std::ops::Bound;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Set {
     /// The elements with their dots.
-    elements: BTreeMap<Value, Marks>,
+    elements: BTreeMap<Value, ElementDots>,
     /// The reverse index, because removals name dots: writers sorted by id, each with at least one counter.
     dots: Vec<(Writer, BTreeMap<u64, Value>)>,
 }
 
 /// The dots of an element: more than one only after concurrent adds.
 #[derive(Debug, Clone)]
-enum Marks {
-    One(Mark),
-    Many(Vec<Mark>),
+enum ElementDots {
+    One(CompactDot),
+    Many(Vec<CompactDot>),
 }
 
-impl Marks {
-    fn as_slice(&self) -> &[Mark] {
+impl ElementDots {
+    fn as_slice(&self) -> &[CompactDot] {
         match self {
-            Marks::One(one) => std::slice::from_ref(one),
-            Marks::Many(many) => many,
+            ElementDots::One(one) => std::slice::from_ref(one),
+            ElementDots::Many(many) => many,
         }
     }
 
-    fn push(&mut self, mark: Mark) {
+    fn push(&mut self, compact: CompactDot) {
         match self {
-            Marks::One(one) => *self = Marks::Many(vec![one.clone(), mark]),
-            Marks::Many(many) => many.push(mark),
+            ElementDots::One(one) => *self = ElementDots::Many(vec![one.clone(), compact]),
+            ElementDots::Many(many) => many.push(compact),
         }
     }
 
     /// Removes a dot. Returns whether it was the last.
     fn remove(&mut self, dot: Dot) -> bool {
-        if let Marks::Many(many) = self {
-            many.retain(|mark| mark.dot() != dot);
+        if let ElementDots::Many(many) = self {
+            many.retain(|compact| compact.dot() != dot);
         }
-        self.as_slice().iter().all(|mark| mark.dot() == dot)
+        self.as_slice().iter().all(|compact| compact.dot() == dot)
     }
 }
 
 fn bytes_of(element: &Value) -> usize {
-    2 * (size_of::<Mark>() + size_of::<Value>()) + element.as_bytes().len()
+    2 * (size_of::<CompactDot>() + size_of::<Value>()) + element.as_bytes().len()
 }
 
 impl Set {
@@ -104,44 +104,44 @@ impl Set {
 
     /// The live dots of one element.
     pub(crate) fn dots_of(&self, element: &Value) -> impl Iterator<Item = Dot> + '_ {
-        self.elements.get(element).into_iter().flat_map(Marks::as_slice).map(Mark::dot)
+        self.elements.get(element).into_iter().flat_map(ElementDots::as_slice).map(CompactDot::dot)
     }
 
     /// Adds a dot. Returns whether its element is new.
-    pub(crate) fn insert(&mut self, dot: Dot, element: Value, account: &mut Account<'_>) -> bool {
+    pub(crate) fn insert(&mut self, dot: Dot, element: Value, delta: &mut CellDelta<'_>) -> bool {
         let at = self.find(dot).unwrap_or_else(|at| {
-            self.dots.insert(at, (account.writer(dot.replica), BTreeMap::new()));
+            self.dots.insert(at, (delta.writer(dot.replica), BTreeMap::new()));
             at
         });
         let (writer, counters) = &mut self.dots[at];
         let Entry::Vacant(vacant) = counters.entry(dot.counter) else { return false };
         vacant.insert(element.clone());
-        account.add(|key| term(key, dot, &element), bytes_of(&element));
-        let mark = Mark::new(writer.clone(), dot.counter);
+        delta.add(|key| term(key, dot, &element), bytes_of(&element));
+        let compact = CompactDot::new(writer.clone(), dot.counter);
         match self.elements.entry(element) {
             Entry::Vacant(vacant) => {
-                vacant.insert(Marks::One(mark));
+                vacant.insert(ElementDots::One(compact));
                 true
             }
-            Entry::Occupied(mut marks) => {
-                marks.get_mut().push(mark);
+            Entry::Occupied(mut compacts) => {
+                compacts.get_mut().push(compact);
                 false
             }
         }
     }
 
     /// Removes a dot. Returns its element, which may have other dots.
-    pub(crate) fn remove(&mut self, dot: Dot, account: &mut Account<'_>) -> Option<Value> {
+    pub(crate) fn remove(&mut self, dot: Dot, delta: &mut CellDelta<'_>) -> Option<Value> {
         let at = self.find(dot).ok()?;
         let element = self.dots[at].1.remove(&dot.counter)?;
         if self.dots[at].1.is_empty() {
             self.dots.remove(at);
         }
-        account.subtract(|key| term(key, dot, &element), bytes_of(&element));
-        if let Entry::Occupied(mut marks) = self.elements.entry(element.clone())
-            && marks.get_mut().remove(dot)
+        delta.subtract(|key| term(key, dot, &element), bytes_of(&element));
+        if let Entry::Occupied(mut compacts) = self.elements.entry(element.clone())
+            && compacts.get_mut().remove(dot)
         {
-            marks.remove();
+            compacts.remove();
         }
         Some(element)
     }
@@ -161,5 +161,5 @@ impl Set {
 }
 
 fn term(key: &Key, dot: Dot, element: &Value) -> Digest {
-    Item::of_key("chinwag set", key).dot(dot).bytes(element.as_bytes()).digest()
+    TermBuilder::of_key("chinwag set", key).dot(dot).bytes(element.as_bytes()).digest()
 }

@@ -52,13 +52,13 @@ impl Symbol {
 
     /// The form sent to peers, with the lowest eight bits of the count. They are enough to decide whether a remaining
     /// item is ours or theirs; the hash shows whether it is a single one.
-    pub fn told(self) -> Symbol {
+    pub fn truncated(self) -> Symbol {
         Symbol { count: i64::from(self.count as i8), ..self }
     }
 
     /// Whether no item is left. (Existing items add up to this with a probability of 2^-128.)
     pub fn is_empty(&self) -> bool {
-        self.told() == Symbol::EMPTY
+        self.truncated() == Symbol::EMPTY
     }
 }
 
@@ -119,24 +119,24 @@ impl Sketch {
     /// Adds and removes many items, each with a count of 1 or -1. An item that is both added and removed costs nothing.
     pub(crate) fn update(&mut self, mut items: Vec<(u64, i64)>) {
         items.sort_unstable_by_key(|(item, _)| *item);
-        let mut walks = Vec::with_capacity(items.len());
+        let mut cursors = Vec::with_capacity(items.len());
         for same in items.chunk_by(|one, next| one.0 == next.0) {
             let (item, count) = (same[0].0, same.iter().map(|(_, count)| count).sum::<i64>());
             if count != 0 {
                 let hash = self.keyed.hash(item);
                 let [sum, check] = [item, hash].map(|n| n.wrapping_mul(count as u64));
-                walks.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
+                cursors.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }
         // One step of each item in turn. A step waits for the item's previous one, so only those of different items overlap
         // in the processor.
-        while !walks.is_empty() {
-            for at in (0..walks.len()).rev() {
-                let (term, indices) = &mut walks[at];
+        while !cursors.is_empty() {
+            for at in (0..cursors.len()).rev() {
+                let (term, indices) = &mut cursors[at];
                 match indices.next() {
                     Some(index) => self.symbols[index] += *term,
                     None => {
-                        let _ended = walks.swap_remove(at);
+                        let _ended = cursors.swap_remove(at);
                     }
                 }
             }
@@ -170,7 +170,7 @@ impl Sketch {
         const SYMBOLS_PER_ITEM: f64 = 1.45;
         let half = theirs.len() / 2;
         let later = theirs.iter().zip(&self.symbols).skip(half);
-        let equal = later.filter(|(theirs, ours)| theirs.told() == ours.told()).count();
+        let equal = later.filter(|(theirs, ours)| theirs.truncated() == ours.truncated()).count();
         let (least, most) = (theirs.len() + theirs.len() / 8 + 4, 3 * theirs.len() + 8);
         if equal == 0 {
             return most;

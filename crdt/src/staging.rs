@@ -1,8 +1,8 @@
 //! Staged entries: not visible yet, with a preview of the cells that they will produce.
 
-use crate::account::Account;
-use crate::log::Shelf;
-use crate::pending_removals::Doomed;
+use crate::delta::CellDelta;
+use crate::log::ByCounter;
+use crate::pending_removals::PendingRemovals;
 use crate::store::CellStore;
 use crate::{Bundle, Cell, Dot, Entry, Signer};
 use chinwag_base::limits::MAP_FIELDS_MAX;
@@ -23,17 +23,17 @@ pub(crate) struct Staging {
     bytes: usize,
     /// Total number of dots that the staged entries remove.
     removed: usize,
-    by_writer: BTreeMap<ReplicaId, Shelf<()>>,
+    by_writer: BTreeMap<ReplicaId, ByCounter<()>>,
     /// Number of entries, from the oldest, that are included in `by_key` and the views.
     sorted: usize,
-    by_key: BTreeMap<Key, OfKey>,
+    by_key: BTreeMap<Key, KeyEntries>,
     /// For maps whose fields were counted: the number of staged entries below which they certainly have room.
-    room_until: BTreeMap<Key, usize>,
+    has_capacity_until: BTreeMap<Key, usize>,
 }
 
 /// The staged entries of one key.
 #[derive(Debug, Default)]
-struct OfKey {
+struct KeyEntries {
     entries: Vec<Arc<Entry>>,
     /// The cell including them, once it was needed.
     view: Option<View>,
@@ -48,9 +48,10 @@ struct View {
 }
 
 impl View {
-    fn apply(&mut self, entry: &Entry, doomed: &Doomed) {
-        let doomed = doomed.contains(entry.dot, &entry.key) || self.removed.contains(&entry.dot);
-        self.cell.apply(entry, doomed, &mut Account::of_copy(&entry.key));
+    fn apply(&mut self, entry: &Entry, pending_removals: &PendingRemovals) {
+        let is_removed =
+            pending_removals.contains(entry.dot, &entry.key) || self.removed.contains(&entry.dot);
+        self.cell.apply(entry, is_removed, &mut CellDelta::of_copy(&entry.key));
         self.removed.extend(entry.removed.iter());
     }
 }
@@ -85,7 +86,7 @@ impl Staging {
 
     /// Number of staged entries of one replica.
     pub(crate) fn count_of(&self, replica: ReplicaId) -> usize {
-        self.by_writer.get(&replica).map_or(0, Shelf::len)
+        self.by_writer.get(&replica).map_or(0, ByCounter::len)
     }
 
     /// The staged keys beneath a key, as of the last [`Staging::sort`].
@@ -97,18 +98,18 @@ impl Staging {
     /// Whether a map may have [`MAP_FIELDS_MAX`] fields, counting hidden and deleted ones. An entry adds one field at
     /// most, so a batch needn't count them for each of its writes.
     pub(crate) fn may_be_full(&mut self, root: &Key, cells: &CellStore) -> bool {
-        if self.room_until.get(root).is_some_and(|until| self.entries.len() < *until) {
+        if self.has_capacity_until.get(root).is_some_and(|until| self.entries.len() < *until) {
             return false;
         }
-        self.sort(cells.doomed());
-        let room =
+        self.sort(cells.pending_removals());
+        let remaining =
             MAP_FIELDS_MAX.saturating_sub(cells.beneath(root).count() + self.keys_beneath(root).count());
-        self.room_until.insert(root.clone(), self.entries.len() + room);
-        room == 0
+        self.has_capacity_until.insert(root.clone(), self.entries.len() + remaining);
+        remaining == 0
     }
 
     pub(crate) fn contains(&self, dot: Dot) -> bool {
-        self.by_writer.get(&dot.replica).is_some_and(|shelf| shelf.get(dot.counter).is_some())
+        self.by_writer.get(&dot.replica).is_some_and(|by_counter| by_counter.get(dot.counter).is_some())
     }
 
     /// Stages an own entry.
@@ -135,12 +136,12 @@ impl Staging {
         self.entries.push(entry);
     }
 
-    /// Sorts the entries staged since the last call by key. `doomed` are the dots that committed entries have removed.
-    pub(crate) fn sort(&mut self, doomed: &Doomed) {
+    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed entries have removed.
+    pub(crate) fn sort(&mut self, pending_removals: &PendingRemovals) {
         for entry in &self.entries[self.sorted..] {
-            let OfKey { entries, view } = self.by_key.entry(entry.key.clone()).or_default();
+            let KeyEntries { entries, view } = self.by_key.entry(entry.key.clone()).or_default();
             if let Some(view) = view {
-                view.apply(entry, doomed);
+                view.apply(entry, pending_removals);
             }
             entries.push(entry.clone());
         }
@@ -149,11 +150,11 @@ impl Staging {
 
     /// The cell of `key` including everything staged.
     pub(crate) fn view<'a>(&'a mut self, key: &Key, cells: &'a CellStore) -> &'a Cell {
-        self.sort(cells.doomed());
-        let Some(OfKey { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };
+        self.sort(cells.pending_removals());
+        let Some(KeyEntries { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };
         let view = view.get_or_insert_with(|| {
             let mut view = View { cell: cells.cell(key).clone(), removed: BTreeSet::new() };
-            entries.iter().for_each(|entry| view.apply(entry, cells.doomed()));
+            entries.iter().for_each(|entry| view.apply(entry, cells.pending_removals()));
             view
         });
         &view.cell
@@ -161,7 +162,7 @@ impl Staging {
 
     /// Removes the latest entries, which aren't in a bundle, until `len` are left.
     pub(crate) fn truncate(&mut self, len: usize) {
-        self.room_until.clear();
+        self.has_capacity_until.clear();
         while self.entries.len() > len
             && let Some(entry) = self.entries.pop()
         {
@@ -178,9 +179,9 @@ impl Staging {
             self.unsigned.pop_if(|own| own.dot == entry.dot);
             self.bytes -= entry.weight();
             self.removed -= entry.removed.len();
-            if let Some(shelf) = self.by_writer.get_mut(&entry.dot.replica) {
-                shelf.remove(entry.dot.counter);
-                if shelf.len() == 0 {
+            if let Some(by_counter) = self.by_writer.get_mut(&entry.dot.replica) {
+                by_counter.remove(entry.dot.counter);
+                if by_counter.len() == 0 {
                     self.by_writer.remove(&entry.dot.replica);
                 }
             }
@@ -228,7 +229,7 @@ mod tests {
                         }
                     }
                     Step::Truncate(len) => staging.truncate(len),
-                    Step::Sort => staging.sort(&Doomed::default()),
+                    Step::Sort => staging.sort(&PendingRemovals::default()),
                 }
                 let dots: BTreeSet<Dot> = staging.entries.iter().map(|entry| entry.dot).collect();
                 prop_assert!(dots.iter().all(|dot| staging.contains(*dot)));

@@ -1,18 +1,18 @@
 //! The committed cells, with everything that is derived from them: digests, indexes and sums.
 //!
-//! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `Sums::alter` is the
+//! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `Derived::alter` is the
 //! only function that changes a cell, so none of it can be forgotten.
 
 mod builder;
 
-pub use builder::Stock;
+pub use builder::CellStoreBuilder;
 
-use crate::account::Account;
 use crate::compact_dot::Writers;
+use crate::delta::CellDelta;
 use crate::dirty::Dirty;
-use crate::index::Index;
-use crate::lease::Terms;
-use crate::pending_removals::Doomed;
+use crate::index::CellIndex;
+use crate::lease::LeaseIndex;
+use crate::pending_removals::PendingRemovals;
 use crate::{Cell, Dot, Hlc, Part, Run, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
@@ -27,11 +27,11 @@ const UNSKETCHED_CELLS_MAX: usize = 2_048;
 #[derive(Debug, Default)]
 pub(crate) struct CellStore {
     cells: BTreeMap<Key, Cell>,
-    sums: Sums,
+    derived: Derived,
     /// Number of root keys with live content, in them or beneath.
     live: usize,
     /// Markers that belong to keys but not to their cells.
-    doomed: Doomed,
+    pending_removals: PendingRemovals,
     /// Keys whose cells were damaged on disk.
     damaged: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
@@ -42,7 +42,7 @@ pub(crate) struct CellStore {
 
 /// What is derived from cells.
 #[derive(Debug, Clone, Default)]
-struct Sums {
+struct Derived {
     digest: Digest,
     bytes: usize,
     /// Number of cells that are fields.
@@ -50,9 +50,9 @@ struct Sums {
     /// Keys of counters with floors without a run.
     floors: BTreeSet<Key>,
     /// Leases, indexed by expiry.
-    terms: Terms,
+    lease_index: LeaseIndex,
     /// The cells, by digest.
-    index: Index,
+    index: CellIndex,
     /// The writers that cells refer to.
     writers: Writers,
 }
@@ -62,18 +62,18 @@ fn overhead_bytes(key: &Key) -> usize {
     160 + key.as_str().len()
 }
 
-impl Sums {
+impl Derived {
     /// Changes a cell, and updates everything that is derived from it.
     fn alter<T>(
         &mut self,
         key: &Key,
         cell: &mut Cell,
-        change: impl FnOnce(&mut Cell, &mut Account<'_>) -> T,
+        change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
         let (before, was_empty, had_floors) = (cell.sum, cell.is_empty(), cell.has_lone_floors());
-        let mut account = Account::new(key, before, &mut self.writers);
-        let result = change(cell, &mut account);
-        let Account { digest, bytes_more, bytes_less, leases, .. } = account;
+        let mut delta = CellDelta::new(key, before, &mut self.writers);
+        let result = change(cell, &mut delta);
+        let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
         cell.sum += digest;
         self.digest += digest;
         self.bytes = self.bytes + bytes_more - bytes_less;
@@ -93,20 +93,20 @@ impl Sums {
             (true, false) => drop(self.floors.remove(key)),
             _ => {}
         }
-        self.terms.exchange(key, &leases);
-        self.index.exchange(key, before, cell.sum);
+        self.lease_index.record(key, &leases);
+        self.index.record(key, before, cell.sum);
         result
     }
 
     /// Adds the sums of other cells.
-    fn append(&mut self, mut other: Sums) {
+    fn append(&mut self, mut other: Derived) {
         other.index.settle();
-        let Sums { digest, bytes, fields, floors, terms, index, writers } = other;
+        let Derived { digest, bytes, fields, floors, lease_index, index, writers } = other;
         self.digest += digest;
         self.bytes += bytes;
         self.fields += fields;
         self.floors.extend(floors);
-        self.terms.append(terms);
+        self.lease_index.append(lease_index);
         self.index.append(index);
         self.writers.append(writers);
     }
@@ -122,7 +122,7 @@ impl CellStore {
 
     /// What readers see of a key's cell.
     pub(crate) fn shown(&self, key: &Key) -> Cow<'_, Cell> {
-        self.sums.terms.shown(key, self.cell(key))
+        self.derived.lease_index.shown(key, self.cell(key))
     }
 
     pub(crate) fn parts_of(&self, key: &Key) -> impl Iterator<Item = Part> + '_ {
@@ -152,41 +152,42 @@ impl CellStore {
 
     /// The digest of all cells and markers.
     pub(crate) fn digest(&self) -> Digest {
-        self.sums.digest + self.doomed.digest()
+        self.derived.digest + self.pending_removals.digest()
     }
 
     /// Estimated memory of all cells and markers.
     pub(crate) fn bytes(&self) -> usize {
-        self.sums.bytes + self.doomed.bytes()
+        self.derived.bytes + self.pending_removals.bytes()
     }
 
     /// The floors without a run, each with its key and replica.
     pub(crate) fn lone_floors(&self) -> impl Iterator<Item = (&Key, ReplicaId, Run)> {
         let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
-        let shares = self.sums.floors.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
+        let shares =
+            self.derived.floors.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
         shares
             .filter(|(_, (_, share))| share.run.is_none())
             .filter_map(|(key, (replica, share))| Some((key, replica, share.floor?)))
     }
 
-    pub(crate) fn terms(&self) -> &Terms {
-        &self.sums.terms
+    pub(crate) fn lease_index(&self) -> &LeaseIndex {
+        &self.derived.lease_index
     }
 
-    pub(crate) fn terms_mut(&mut self) -> &mut Terms {
-        &mut self.sums.terms
+    pub(crate) fn lease_index_mut(&mut self) -> &mut LeaseIndex {
+        &mut self.derived.lease_index
     }
 
-    pub(crate) fn index(&self) -> &Index {
-        &self.sums.index
+    pub(crate) fn index(&self) -> &CellIndex {
+        &self.derived.index
     }
 
     pub(crate) fn sketch(&self) -> &Sketch {
-        self.sums.index.sketch(self.cells.values().map(|cell| cell.sum))
+        self.derived.index.sketch(self.cells.values().map(|cell| cell.sum))
     }
 
-    pub(crate) fn doomed(&self) -> &Doomed {
-        &self.doomed
+    pub(crate) fn pending_removals(&self) -> &PendingRemovals {
+        &self.pending_removals
     }
 
     /// Keys whose cells were damaged on disk.
@@ -200,7 +201,7 @@ impl CellStore {
     }
 
     fn has_conflict(&self, key: &Key, cell: &Cell) -> bool {
-        let has_fields = || self.sums.fields > 0 && self.beneath(key).any(|(_, field)| field.is_live());
+        let has_fields = || self.derived.fields > 0 && self.beneath(key).any(|(_, field)| field.is_live());
         cell.has_conflict() || cell.is_live() && has_fields()
     }
 
@@ -213,18 +214,22 @@ impl CellStore {
 /// Writing.
 impl CellStore {
     /// Changes the cell of a key. [`CellStore::settle`] must follow the last of several changes.
-    pub(crate) fn alter<T>(&mut self, key: &Key, change: impl FnOnce(&mut Cell, &mut Account<'_>) -> T) -> T {
+    pub(crate) fn alter<T>(
+        &mut self,
+        key: &Key,
+        change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
+    ) -> T {
         let mut slot = self.cells.entry(key.clone());
         let mut fresh = Cell::EMPTY;
         let cell = match &mut slot {
             Entry::Vacant(_) => {
-                fresh.is_dirty = self.dirty.come(key);
+                fresh.is_dirty = self.dirty.recreated(key);
                 &mut fresh
             }
             Entry::Occupied(found) => found.get_mut(),
         };
         let (was_live, had_conflict) = (cell.is_live(), cell.has_conflict());
-        let result = self.sums.alter(key, cell, change);
+        let result = self.derived.alter(key, cell, change);
         let (is_live, is_empty, has_conflict) = (cell.is_live(), cell.is_empty(), cell.has_conflict());
         self.dirty.touch(key, std::mem::replace(&mut cell.is_dirty, true));
         match slot {
@@ -233,15 +238,15 @@ impl CellStore {
             }
             Entry::Occupied(found) if is_empty => {
                 found.remove();
-                self.dirty.go(key);
+                self.dirty.deleted(key);
             }
-            Entry::Vacant(_) => drop(self.dirty.go(key)),
+            Entry::Vacant(_) => drop(self.dirty.deleted(key)),
             Entry::Occupied(_) => {}
         }
-        if was_live != is_live && !self.is_live_but(&key.root(), key) {
+        if was_live != is_live && !self.is_live_except(&key.root(), key) {
             self.live = self.live + usize::from(is_live) - usize::from(was_live);
         }
-        let may_be_in_map = self.sums.fields > 0 || !self.conflicts.is_empty();
+        let may_be_in_map = self.derived.fields > 0 || !self.conflicts.is_empty();
         if had_conflict != has_conflict || was_live != is_live && may_be_in_map {
             std::iter::once(key.clone()).chain(key.parents()).for_each(|key| self.index_conflict(key));
         }
@@ -257,29 +262,29 @@ impl CellStore {
     }
 
     /// Whether a root key or any field beneath it is live, ignoring `but`.
-    fn is_live_but(&self, root: &Key, but: &Key) -> bool {
+    fn is_live_except(&self, root: &Key, but: &Key) -> bool {
         let is_live = |(key, cell): (&Key, &Cell)| key != but && cell.is_live();
         (root != but && self.cell(root).is_live())
-            || (self.sums.fields > 0 && self.beneath(root).any(is_live))
+            || (self.derived.fields > 0 && self.beneath(root).any(is_live))
     }
 
     /// Updates the index after changes.
     pub(crate) fn settle(&mut self) {
-        self.sums.index.settle();
+        self.derived.index.settle();
         if self.cells.len() > UNSKETCHED_CELLS_MAX {
             self.sketch();
         }
     }
 
     /// Notes that a dot was removed from a key before it arrived.
-    pub(crate) fn doom(&mut self, dot: Dot, key: &Key) {
-        self.doomed.insert(dot, key);
+    pub(crate) fn add_pending_removal(&mut self, dot: Dot, key: &Key) {
+        self.pending_removals.insert(dot, key);
         self.make_dirty(key);
     }
 
     /// Drops the markers of a dot. Returns the keys that it was removed from.
-    pub(crate) fn redeem(&mut self, dot: Dot) -> BTreeSet<Key> {
-        let keys = self.doomed.take(dot);
+    pub(crate) fn take_pending_removals(&mut self, dot: Dot) -> BTreeSet<Key> {
+        let keys = self.pending_removals.take(dot);
         keys.iter().for_each(|key| self.make_dirty(key));
         keys
     }
@@ -294,7 +299,7 @@ impl CellStore {
     pub(crate) fn make_dirty(&mut self, key: &Key) {
         let was_dirty = match self.cells.get_mut(key) {
             Some(cell) => std::mem::replace(&mut cell.is_dirty, true),
-            None => !self.dirty.go(key),
+            None => !self.dirty.deleted(key),
         };
         self.dirty.touch(key, was_dirty);
     }
@@ -312,17 +317,22 @@ impl CellStore {
     }
 
     /// Takes over the content of a checkpoint; the store must be empty. Returns the latest timestamp of a value.
-    pub(crate) fn load(&mut self, stock: Stock, doomed: &[(Dot, Key)], damaged: BTreeSet<Key>) -> Hlc {
+    pub(crate) fn load(
+        &mut self,
+        builder: CellStoreBuilder,
+        pending_removals: &[(Dot, Key)],
+        damaged: BTreeSet<Key>,
+    ) -> Hlc {
         debug_assert!(self.cells.is_empty(), "it has just been made");
-        let (cells, sums, newest) = stock.finish();
+        let (cells, derived, newest) = builder.finish();
         let mut live = 0;
         let cells = cells.inspect(|(_, cell)| live += usize::from(cell.is_live()));
         // Building a map from a sorted list needs no search per element.
         self.cells = cells.collect();
-        self.sums.append(sums);
-        self.live = if self.sums.fields == 0 { live } else { self.live_roots() };
+        self.derived.append(derived);
+        self.live = if self.derived.fields == 0 { live } else { self.live_roots() };
         self.conflicts = self.find_conflicts();
-        doomed.iter().for_each(|(dot, key)| self.doomed.insert(*dot, key));
+        pending_removals.iter().for_each(|(dot, key)| self.pending_removals.insert(*dot, key));
         self.damaged = damaged;
         self.settle();
         newest
@@ -334,7 +344,7 @@ impl CellStore {
         let mut conflicts = BTreeSet::new();
         while let Some((key, cell)) = live.next() {
             let has_fields =
-                self.sums.fields > 0 && live.peek().is_some_and(|(next, _)| next.is_beneath(key));
+                self.derived.fields > 0 && live.peek().is_some_and(|(next, _)| next.is_beneath(key));
             if cell.has_conflict() || has_fields {
                 conflicts.insert(key.clone());
             }
@@ -353,7 +363,7 @@ impl CellStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::laws::{every_kind, fields, lent};
+    use crate::tests::laws::{every_kind, fields, leased};
     use crate::tests::world::{NOON, World, key, replica_id, set, state};
     use crate::{Audit, Fault, Replica};
     use proptest::collection::vec;
@@ -381,9 +391,9 @@ mod tests {
         assert_eq!(found(&|_| ()), []);
         let spoiled = found(&|store| store.cells.get_mut(&key("k7")).unwrap().sum += one);
         assert_eq!(spoiled, [Fault::Cell { key: key("k7") }]);
-        assert_eq!(found(&|store| store.sums.digest += one), [Fault::State]);
+        assert_eq!(found(&|store| store.derived.digest += one), [Fault::State]);
         let spoiled = found(&|store| {
-            store.sums.index.exchange(&key("k7"), one, Digest::EMPTY);
+            store.derived.index.record(&key("k7"), one, Digest::EMPTY);
             store.settle();
         });
         assert_eq!(spoiled, [Fault::Sketch]);
@@ -401,7 +411,7 @@ mod tests {
         /// Cells in any order and in any number of stocks.
         #[test]
         fn a_stock_restores_the_replica_that_its_cells_are_from(
-            ops in vec((0_usize..3, prop_oneof![every_kind(), fields(), lent()], any::<u64>()), 1..60),
+            ops in vec((0_usize..3, prop_oneof![every_kind(), fields(), leased()], any::<u64>()), 1..60),
             ways in vec((any::<u8>(), 0_usize..4), 300),
             is_in_order in any::<bool>(),
         ) {
@@ -417,20 +427,20 @@ mod tests {
                 if !is_in_order {
                     cells.sort_by_key(|(_, (order, _))| *order);
                 }
-                let mut stocks = vec![Stock::default(); 4];
-                for ((key, parts), (_, stock)) in cells {
-                    stocks[*stock].put(key, parts);
+                let mut builders = vec![CellStoreBuilder::default(); 4];
+                for ((key, parts), (_, builder)) in cells {
+                    builders[*builder].put(key, parts);
                 }
-                let mut stock = Stock::default();
-                stocks.into_iter().for_each(|further| stock.append(further));
-                prop_assert_eq!(&stock, &Stock::from(checkpoint.cells.clone()));
+                let mut builder = CellStoreBuilder::default();
+                builders.into_iter().for_each(|further| builder.append(further));
+                prop_assert_eq!(&builder, &CellStoreBuilder::from(checkpoint.cells.clone()));
 
                 let mut again = Replica::new(replica_id(9));
-                again.recover_checkpoint(checkpoint.with(stock));
+                again.recover_checkpoint(checkpoint.with(builder));
                 prop_assert_eq!(state(&again), state(replica));
                 let (new, old) = (again.store(), replica.store());
-                prop_assert_eq!(&new.sums.floors, &old.sums.floors);
-                prop_assert_eq!((new.sums.fields, new.changed()), (old.sums.fields, 0));
+                prop_assert_eq!(&new.derived.floors, &old.derived.floors);
+                prop_assert_eq!((new.derived.fields, new.changed()), (old.derived.fields, 0));
                 let parts = old.range(..).flat_map(|(_, cell)| cell.parts());
                 let newest = parts.filter_map(|part| match part {
                     Part::Sibling { hlc, .. } => Some(hlc),

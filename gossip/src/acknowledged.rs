@@ -28,7 +28,7 @@ impl Acknowledged {
     pub(crate) fn clock(&self, member: NodeId, peer: Option<&Peer>, ours: &Clock) -> Clock {
         let mut clock = self.earlier(member, peer).cloned().unwrap_or_default();
         if let Some(peer) = peer {
-            clock.merge(peer.in_step_at());
+            clock.merge(peer.in_sync_at());
             clock.merge(peer.known());
         }
         // A peer can invent replicas, which must not outlive its connection.
@@ -37,12 +37,12 @@ impl Acknowledged {
 
     /// Whether a member has acknowledged a write. `peer` is its present connection.
     pub(crate) fn covers(&self, member: NodeId, peer: Option<&Peer>, dot: Dot) -> bool {
-        peer.is_some_and(|peer| peer.covers(dot) || peer.in_step_at().covers(dot))
+        peer.is_some_and(|peer| peer.covers(dot) || peer.in_sync_at().covers(dot))
             || self.earlier(member, peer).is_some_and(|clock| clock.covers(dot))
     }
 
     /// A member's clock at the end of its last connection.
-    pub(crate) fn parted(&self, member: NodeId) -> Option<&Clock> {
+    pub(crate) fn last(&self, member: NodeId) -> Option<&Clock> {
         self.clocks.get(&member)
     }
 
@@ -52,7 +52,7 @@ impl Acknowledged {
     }
 
     /// Keeps the clock of a member whose connection has ended.
-    pub(crate) fn keep(&mut self, member: NodeId, peer: &Peer, ours: &Clock) {
+    pub(crate) fn store(&mut self, member: NodeId, peer: &Peer, ours: &Clock) {
         let clock = self.clock(member, Some(peer), ours);
         self.clocks.insert(member, clock);
     }

@@ -34,7 +34,7 @@ pub enum Convergence {
 /// The online peers that hold our state, and what was last reported.
 #[derive(Debug)]
 pub(crate) struct Agreement {
-    in_step: BTreeSet<NodeId>,
+    in_sync: BTreeSet<NodeId>,
     status: Status,
     /// The oldest write that some member may lack.
     oldest_write: Option<Age>,
@@ -77,7 +77,7 @@ impl Agreement {
     /// `is_newcomer` means that this node has never synchronised with a member, so it has lacked nothing before `now`.
     pub(crate) fn new(is_newcomer: bool, now: Moment) -> Self {
         Agreement {
-            in_step: BTreeSet::new(),
+            in_sync: BTreeSet::new(),
             status: Status::Differing { since: now },
             oldest_write: None,
             converged_at: is_newcomer.then_some(now),
@@ -89,7 +89,7 @@ impl Agreement {
 
     /// Whether another member is online, and all online members hold our state.
     pub(crate) fn online_peers_agree(&self) -> bool {
-        !self.in_step.is_empty() && matches!(self.status, Status::Partial | Status::Converged)
+        !self.in_sync.is_empty() && matches!(self.status, Status::Partial | Status::Converged)
     }
 
     pub(crate) fn convergence(&self, state: &State) -> Convergence {
@@ -98,20 +98,20 @@ impl Agreement {
             Status::Alone | Status::Converged => Convergence::All,
             Status::Partial => Convergence::Online { missing },
             Status::Differing { .. } => {
-                let differing = state.members().online().filter(|id| !self.in_step.contains(id)).collect();
+                let differing = state.members().online().filter(|id| !self.in_sync.contains(id)).collect();
                 Convergence::Differing { differing, missing }
             }
         }
     }
 
     /// Compares these peers with our state again.
-    pub(crate) fn judge(&mut self, state: &mut State, peers: impl IntoIterator<Item = NodeId>) {
+    pub(crate) fn compare_peers(&mut self, state: &mut State, peers: impl IntoIterator<Item = NodeId>) {
         for peer in peers {
-            state.note_if_in_step(peer);
+            state.note_if_in_sync(peer);
             if state.agrees(peer) {
-                self.in_step.insert(peer);
+                self.in_sync.insert(peer);
             } else {
-                self.in_step.remove(&peer);
+                self.in_sync.remove(&peer);
             }
         }
     }
@@ -128,7 +128,7 @@ impl Agreement {
     /// Reports changes. `has_changed` means that our own state has changed since the last check.
     pub(crate) fn check(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
         let (now, members) = (cx.now(), state.members());
-        let (before, agreeing) = (self.status, self.in_step.len() + 1);
+        let (before, agreeing) = (self.status, self.in_sync.len() + 1);
         let since = if let Status::Differing { since } = before { since } else { now };
         // An online member without a connection counts as different, because its state is unknown.
         self.status = match members.count() {

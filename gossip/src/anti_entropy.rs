@@ -9,8 +9,8 @@ use crate::peer::Comparison;
 use crate::pull::{Answer, Fetched, Pull, on_want};
 use crate::state::State;
 use crate::summaries::Summaries;
-use crate::transfer::{CellServer, Coming, Rows, Transfer};
-use crate::{Abandoned, Event, Message, Report, Spans, Summary};
+use crate::transfer::{CellServer, Rows, Transfer, TransferProgress};
+use crate::{AbandonReason, Event, Message, Report, Spans, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
 use std::collections::BTreeSet;
@@ -46,20 +46,20 @@ impl AntiEntropy {
         let late: BTreeSet<NodeId> =
             self.exchanges.timed_out(cx).into_iter().chain(self.pull.expire(cx)).collect();
         for peer in late {
-            self.abandon(cx, state, peer, Abandoned::Timeout);
+            self.abandon(cx, state, peer, AbandonReason::Timeout);
         }
         if self.transfer.next_deadline(cx).is_some_and(|at| at <= cx.now()) {
-            self.abandon_transfer(cx, state, Abandoned::Timeout);
+            self.abandon_transfer(cx, state, AbandonReason::Timeout);
         }
         self.summaries.send_due(cx, state);
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
             self.pull.reconsider();
-            let apart = state.peers().iter().filter(|(_, peer)| !state.is_in_step(peer));
-            self.summaries.send(cx, state, apart.map(|(id, _)| *id), true);
+            let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
+            self.summaries.send(cx, state, differing.map(|(id, _)| *id), true);
         }
-        let drawn = if is_round { self.exchanges.draw(cx) } else { None };
-        drawn.into_iter().for_each(|peer| self.begin(cx, state, peer));
+        let picked = if is_round { self.exchanges.pick_peer(cx) } else { None };
+        picked.into_iter().for_each(|peer| self.begin(cx, state, peer));
         self.exchanges.next_planned(cx).into_iter().for_each(|peer| self.begin(cx, state, peer));
         is_round
     }
@@ -71,13 +71,13 @@ impl AntiEntropy {
         pull.close_durable(pending);
         if !pull.is_paused(cx.now()) {
             pull.plan(cx, state, pending, queued);
-            transfer.plan(cx, state, |cx| pull.beyond_logs(cx, state, pending));
+            transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, pending));
         }
         if pull.is_catching_up() {
             // All clocks differ from ours so long, and further exchanges would find the same entries.
             exchanges.postpone(cx);
         }
-        exchanges.finish_served(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
+        exchanges.finish_completed(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
     }
 }
 
@@ -91,25 +91,25 @@ impl AntiEntropy {
         }
         // The others' data may make an exchange unnecessary: after a partition half of the overlay returns at once,
         // mostly with equal state.
-        self.exchanges.plan(peer, cx.now() + cx.config().difference_patience);
+        self.exchanges.plan(peer, cx.now() + cx.config().difference_timeout);
         self.summaries.send(cx, state, [peer], true);
     }
 
     pub(crate) fn disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
         self.server.disconnected(peer);
         if self.transfer.peer() == Some(peer) {
-            self.abandon_transfer(cx, state, Abandoned::PeerDown);
+            self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }
         if self.exchanges.disconnected(peer) | self.pull.disconnected(peer) {
-            cx.event(Event::ExchangeAbandoned { peer, why: Abandoned::PeerDown });
+            cx.event(Event::ExchangeAbandoned { peer, why: AbandonReason::PeerDown });
         }
     }
 
     /// A peer's bulk lane is full.
     pub(crate) fn lane_full(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
-        self.abandon(cx, state, peer, Abandoned::LaneFull);
+        self.abandon(cx, state, peer, AbandonReason::LaneFull);
         if self.transfer.peer() == Some(peer) {
-            self.abandon_transfer(cx, state, Abandoned::LaneFull);
+            self.abandon_transfer(cx, state, AbandonReason::LaneFull);
         }
     }
 
@@ -133,7 +133,7 @@ impl AntiEntropy {
         if entries > 0 {
             cx.event(Event::Overflow { from, entries });
             self.pull.reconsider();
-            self.exchanges.plan(from, cx.now() + cx.config().difference_patience);
+            self.exchanges.plan(from, cx.now() + cx.config().difference_timeout);
         }
     }
 
@@ -146,7 +146,7 @@ impl AntiEntropy {
     ) {
         let has_gap = |dot: &Dot| clock.base(dot.replica) < clock.last(dot.replica);
         let gaps: BTreeSet<NodeId> = pushed.filter(|(dot, _)| has_gap(dot)).map(|(_, by)| by).collect();
-        gaps.into_iter().for_each(|peer| self.exchanges.plan(peer, cx.now() + cx.config().gap_patience));
+        gaps.into_iter().for_each(|peer| self.exchanges.plan(peer, cx.now() + cx.config().gap_timeout));
     }
 
     pub(crate) fn refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
@@ -163,7 +163,7 @@ impl AntiEntropy {
         if transferred {
             // The session resumes later from its last position.
             self.transfer.failed();
-            self.abandon_transfer(cx, state, Abandoned::Disk);
+            self.abandon_transfer(cx, state, AbandonReason::Disk);
         }
         self.pull.pause(cx.now());
     }
@@ -176,28 +176,28 @@ impl AntiEntropy {
 
     /// Fetches the entries that a peer has announced.
     pub(crate) fn graft(&mut self, cx: &mut Context, state: &State, from: NodeId, pending: &Spans) {
-        if state.is_alive(from) && !state.is_resting(from) && state.replica().session().is_none() {
+        if state.is_alive(from) && !state.is_backed_off(from) && state.replica().session().is_none() {
             self.pull.graft(cx, state, from, pending);
         }
     }
 
     /// Whether an exchange with a peer has begun after `since`, and is complete.
-    pub(crate) fn has_met_since(&self, peer: NodeId, since: Moment) -> bool {
-        self.exchanges.has_met_since(peer, since)
+    pub(crate) fn has_exchanged_since(&self, peer: NodeId, since: Moment) -> bool {
+        self.exchanges.has_exchanged_since(peer, since)
     }
 
     /// Plans an exchange with each peer that hasn't had one since.
     pub(crate) fn compare_all(&mut self, cx: &Context, state: &State, since: Moment) {
         for peer in state.peers().keys() {
-            if !self.exchanges.has_met_since(*peer, since) {
+            if !self.exchanges.has_exchanged_since(*peer, since) {
                 self.exchanges.plan(*peer, cx.now());
             }
         }
     }
 
     /// When the last exchange with a peer was completed.
-    pub(crate) fn met(&self, peer: NodeId) -> Option<Moment> {
-        self.exchanges.met(peer)
+    pub(crate) fn last_exchange(&self, peer: NodeId) -> Option<Moment> {
+        self.exchanges.last_exchange(peer)
     }
 
     pub(crate) fn requests(&self) -> u64 {
@@ -205,12 +205,12 @@ impl AntiEntropy {
     }
 
     /// The progress of the current transfer of whole cells.
-    pub(crate) fn coming(&self) -> Option<Coming> {
-        self.transfer.coming()
+    pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
+        self.transfer.transfer_progress()
     }
 
     #[cfg(test)]
-    pub(crate) fn last_questions(&self) -> (u32, u32) {
+    pub(crate) fn last_request_numbers(&self) -> (u32, u32) {
         (self.pull.last_number(), self.transfer.last_number())
     }
 
@@ -247,12 +247,12 @@ impl AntiEntropy {
                     && state.equals(from, &clock, version)
                 {
                     state.has_our_state(from, unsettled);
-                    self.exchanges.unplan(from);
+                    self.exchanges.cancel_planned(from);
                 }
             }
             Message::Report(report) => self.on_report(cx, state, from, &report),
-            Message::Tell => {
-                if state.peer_mut(from).is_some_and(|peer| peer.asks_for_all(cx.now())) {
+            Message::WantClock => {
+                if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
                     self.report(cx, state, from, false);
                 }
             }
@@ -264,8 +264,8 @@ impl AntiEntropy {
                 let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
                 match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
                     Answer::Ignored => {}
-                    Answer::Barren => {
-                        self.abandon(cx, state, from, Abandoned::Barren);
+                    Answer::Undelivered => {
+                        self.abandon(cx, state, from, AbandonReason::Undelivered);
                         state.peer_mut(from).into_iter().for_each(|peer| peer.forget_clock());
                     }
                     Answer::Entries(fetched) => {
@@ -274,17 +274,17 @@ impl AntiEntropy {
                     }
                 }
             }
-            Message::Promise { number, promise, cells, symbols } => {
-                let promise = (promise, cells, symbols);
-                if let Err(why) = self.transfer.on_promise(cx, state, from, number, promise) {
-                    self.no_promise(cx, state, from, why);
+            Message::Context { number, context, cells, symbols } => {
+                let context = (context, cells, symbols);
+                if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
+                    self.on_context_failed(cx, state, from, why);
                 }
                 // Entries covered by the promise aren't requested any more.
                 self.pull.reconsider();
             }
             Message::Piece { number, piece } => {
                 if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
-                    self.no_promise(cx, state, from, why);
+                    self.on_context_failed(cx, state, from, why);
                 }
             }
             Message::Symbols { number, symbols } => {
@@ -296,9 +296,9 @@ impl AntiEntropy {
                     self.abandon_transfer(cx, state, why);
                 }
             }
-            question => {
+            request => {
                 self.requests += 1;
-                match self.server.answer(cx, replica, from, question) {
+                match self.server.answer(cx, replica, from, request) {
                     Ok(answer) => cx.send(from, answer),
                     Err(why) => cx.refuse(from, why),
                 }
@@ -308,7 +308,7 @@ impl AntiEntropy {
     }
 
     /// A peer can't send cells now, or its promise was refused. Entries from its log are still requested.
-    fn no_promise(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: Abandoned) {
+    fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.try_log(from);
         self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
         self.abandon_transfer(cx, state, why);
@@ -348,15 +348,15 @@ impl AntiEntropy {
             self.report(cx, state, from, false);
         }
         if !fits {
-            cx.send(from, Message::Tell);
-        } else if let Some(ops) = state.turns_behind(from) {
+            cx.send(from, Message::WantClock);
+        } else if let Some(ops) = state.newly_behind(from) {
             cx.event(Event::Behind { peer: from, ops });
         }
     }
 
     /// A peer's summary, in a message of its own or with an exchange.
     fn on_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
-        match state.compare(from, theirs, cx.now(), cx.config().rest) {
+        match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
                 // The peer may hold entries that we lack, unless its clock is an earlier one of ours.
@@ -378,7 +378,7 @@ impl AntiEntropy {
             }
             _ => {}
         }
-        self.exchanges.unplan(from);
+        self.exchanges.cancel_planned(from);
     }
 
     fn begin(&mut self, cx: &mut Context, state: &State, with: NodeId) {
@@ -401,10 +401,10 @@ impl AntiEntropy {
     }
 
     /// Ends the exchange with a peer and the requests to it.
-    fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: Abandoned) {
+    fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
         state.peer_mut(peer).into_iter().for_each(|peer| peer.may_lack_report());
-        if matches!(why, Abandoned::LaneFull | Abandoned::Barren) {
-            state.rest(peer, cx.now() + cx.config().rest);
+        if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
+            state.back_off(peer, cx.now() + cx.config().peer_backoff);
         }
         if self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer) {
             cx.event(Event::ExchangeAbandoned { peer, why });
@@ -412,10 +412,10 @@ impl AntiEntropy {
     }
 
     /// Ends the request for whole cells. Another peer may continue.
-    fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: Abandoned) {
+    fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
         if let Some(peer) = self.transfer.abandon() {
-            if why != Abandoned::Disk {
-                state.rest(peer, cx.now() + cx.config().rest);
+            if why != AbandonReason::Disk {
+                state.back_off(peer, cx.now() + cx.config().peer_backoff);
             }
             cx.event(Event::ExchangeAbandoned { peer, why });
         }
@@ -441,7 +441,7 @@ impl AntiEntropy {
 
     /// Entries from all logs are needed again.
     pub(crate) fn end_transfer(&mut self, cx: &mut Context, state: &mut State) {
-        self.pull.begin_anew(state);
+        self.pull.reset(state);
         if let Some(peer) = self.transfer.finish(cx) {
             // Requests the peer's clock, to learn what it covered when it sent its cells.
             self.exchanges.plan(peer, cx.now());

@@ -8,19 +8,19 @@ use std::time::Duration;
 
 /// Refused dots that aren't requested again for a while, with one shared deadline.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct Backoff {
     dots: Spans,
     until: Option<Moment>,
 }
 
-impl Held {
+impl Backoff {
     /// Adds a dot. The first one sets the deadline. Above the limit all are dropped, and thus requested early.
-    pub(crate) fn note(&mut self, dot: Dot, now: Moment, hold: Duration) {
+    pub(crate) fn insert(&mut self, dot: Dot, now: Moment, delay: Duration) {
         if self.dots.runs() >= REFUSED_RUNS_MAX {
             self.dots = Spans::default();
         }
         self.expire(now);
-        self.until.get_or_insert(now + hold);
+        self.until.get_or_insert(now + delay);
         self.dots.insert(dot);
     }
 
@@ -28,7 +28,7 @@ impl Held {
     pub(crate) fn expire(&mut self, now: Moment) -> bool {
         let is_over = self.until.is_some_and(|until| until <= now);
         if is_over {
-            *self = Held::default();
+            *self = Backoff::default();
         }
         is_over
     }

@@ -45,9 +45,9 @@ pub(crate) struct Broadcast {
     /// When each peer last sent a graft.
     grafted: BTreeMap<NodeId, Moment>,
     /// Until when entries are wanted along two paths, because one had to be fetched.
-    doubled_until: Option<Moment>,
+    dual_path_until: Option<Moment>,
     /// Pushed or forwarded messages without a new entry so far.
-    fruitless: u64,
+    unproductive: u64,
     /// By the first dot of each bundle.
     copies: BTreeMap<Dot, Copies>,
     /// The dots in `copies`, oldest first.
@@ -64,12 +64,12 @@ struct Copies {
 
 /// Sending.
 impl Broadcast {
-    pub(crate) fn fruitless(&self) -> u64 {
-        self.fruitless
+    pub(crate) fn unproductive(&self) -> u64 {
+        self.unproductive
     }
 
-    pub(crate) fn count_fruitless(&mut self) {
-        self.fruitless += 1;
+    pub(crate) fn count_unproductive(&mut self) {
+        self.unproductive += 1;
     }
 
     /// Sends this node's own durable entries.
@@ -202,12 +202,12 @@ impl Broadcast {
 
     /// Makes a connection eager. Above the limit, one to a dead member becomes lazy, or the one that has been useless
     /// for longest.
-    fn branch(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+    fn make_eager(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.eager.insert(id);
         if self.eager.len() > PUSH_PEERS_MAX {
             let others = self.eager.iter().copied().filter(|other| *other != id);
-            let worth = |other: &NodeId| (state.is_alive(*other), self.useful.get(other).copied());
-            if let Some(out) = others.min_by_key(worth) {
+            let usefulness = |other: &NodeId| (state.is_alive(*other), self.useful.get(other).copied());
+            if let Some(out) = others.min_by_key(usefulness) {
                 self.prune(cx, out);
             }
         }
@@ -228,20 +228,20 @@ impl Broadcast {
     pub(crate) fn on_graft(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         self.grafted.insert(from, cx.now());
-        self.branch(cx, state, from);
+        self.make_eager(cx, state, from);
     }
 
     /// A peer was the first to deliver an entry along the tree.
     pub(crate) fn delivered(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         if !self.eager.contains(&from) {
-            self.branch(cx, state, from);
+            self.make_eager(cx, state, from);
         }
     }
 
     /// A peer has delivered only duplicates. The connection becomes lazy if other ones delivered enough copies.
     pub(crate) fn duplicated(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
-        let wanted = if self.doubled_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
+        let wanted = if self.dual_path_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
         let mut is_superfluous = false;
         for dot in dots {
             if let Some(copies) = self.copies.get_mut(dot) {
@@ -249,7 +249,8 @@ impl Broadcast {
                 is_superfluous |= copies.first != Some(from) && copies.count > wanted;
             }
         }
-        let is_kept = self.grafted.get(&from).is_some_and(|at| *at + cx.config().trouble > cx.now());
+        let is_kept =
+            self.grafted.get(&from).is_some_and(|at| *at + cx.config().dual_path_duration > cx.now());
         if is_superfluous && !is_kept {
             self.prune(cx, from);
         }
@@ -258,7 +259,7 @@ impl Broadcast {
     /// A peer has announced entries that are neither here nor in flight. They are fetched after a delay, since the path
     /// along the tree is usually longer.
     pub(crate) fn announced(&mut self, cx: &Context, from: NodeId) {
-        self.grafts.entry(from).or_insert(cx.now() + cx.config().graft_patience);
+        self.grafts.entry(from).or_insert(cx.now() + cx.config().graft_timeout);
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
@@ -274,11 +275,11 @@ impl Broadcast {
 
     /// An announced entry didn't arrive along the tree, and was fetched from a peer: it shall forward the next ones.
     pub(crate) fn fetched(&mut self, cx: &mut Context, state: &State, from: NodeId) {
-        self.doubled_until = Some(cx.now() + cx.config().trouble);
+        self.dual_path_until = Some(cx.now() + cx.config().dual_path_duration);
         if self.eager.contains(&from) {
             return;
         }
-        self.branch(cx, state, from);
+        self.make_eager(cx, state, from);
         cx.send(from, Message::Graft);
     }
 

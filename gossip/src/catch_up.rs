@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// How long a catch-up waits for further members. After a partition the others connect when they hear of the first
 /// connection, which takes up to a few periods of the membership.
-const GATHER: Duration = Duration::from_secs(4);
+const JOIN_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
@@ -34,7 +34,7 @@ pub(crate) struct CatchUp {
 struct Open {
     began: Moment,
     /// Our clock without the writes that anti-entropy has brought since.
-    held: Clock,
+    baseline: Clock,
     /// The returning peers that still differ.
     waiting: BTreeMap<NodeId, Returning>,
     /// The returning peers that have caught up, and when the last one did.
@@ -44,7 +44,7 @@ struct Open {
     sources: BTreeSet<NodeId>,
     sent: u64,
     by_cells: bool,
-    gather_until: Moment,
+    open_until: Moment,
     /// When progress is checked next, and the counts of the last check.
     check_at: Moment,
     progress: Option<(u64, u64)>,
@@ -73,18 +73,18 @@ impl CatchUp {
 
     /// A member is reported as alive, or a peer has brought a write of it. If it was offline, it is about to connect, and its
     /// writes may arrive before it does.
-    pub(crate) fn sign_of_life(&mut self, cx: &mut Context, state: &State, id: NodeId) {
-        if !state.is_alive(id) && state.parted_clock(id).is_some() && !state.peers().contains_key(&id) {
+    pub(crate) fn expect_return(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+        if !state.is_alive(id) && state.last_clock(id).is_some() && !state.peers().contains_key(&id) {
             self.begin(cx, state);
         }
     }
 
     pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         let was_indirect = self.indirect.remove(&id);
-        let parted = state.parted_clock(id).filter(|_| !was_indirect);
+        let last = state.last_clock(id).filter(|_| !was_indirect);
         let open = self.begin(cx, state);
-        let lacked = parted.map_or(0, |theirs| lacked(&open.held, theirs, id));
-        open.waiting.insert(id, Returning { ours: open.held.clone(), lacked, has_reported: false });
+        let lacked = last.map_or(0, |theirs| lacked(&open.baseline, theirs, id));
+        open.waiting.insert(id, Returning { ours: open.baseline.clone(), lacked, has_reported: false });
     }
 
     fn begin(&mut self, cx: &mut Context, state: &State) -> &mut Open {
@@ -93,25 +93,25 @@ impl CatchUp {
             cx.event(Event::CatchUpBegan);
             Open {
                 began: now,
-                held: state.replica().clock().clone(),
+                baseline: state.replica().clock().clone(),
                 waiting: BTreeMap::new(),
                 done: BTreeSet::new(),
                 done_at: now,
                 sources: BTreeSet::new(),
                 sent: 0,
                 by_cells: false,
-                gather_until: now,
+                open_until: now,
                 check_at: now + cx.config().exchange_timeout,
                 progress: None,
             }
         });
         // Connections that keep flapping must not keep it open.
-        open.gather_until = (now + GATHER).min(open.began + 3 * GATHER);
+        open.open_until = (now + JOIN_WINDOW).min(open.began + 3 * JOIN_WINDOW);
         open
     }
 
     /// A message of a peer has arrived.
-    pub(crate) fn heard(&mut self, id: NodeId) {
+    pub(crate) fn on_message(&mut self, id: NodeId) {
         self.indirect.remove(&id);
     }
 
@@ -120,7 +120,7 @@ impl CatchUp {
     pub(crate) fn learned(&mut self, state: &State, id: NodeId) {
         let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
         let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };
-        if !returning.has_reported && (peer.has_reported_all() || state.is_in_step(peer)) {
+        if !returning.has_reported && (peer.has_reported_all() || state.is_in_sync(peer)) {
             returning.has_reported = true;
             returning.lacked = returning.lacked.max(returning.ours.count_minus(peer.known()));
         }
@@ -130,12 +130,12 @@ impl CatchUp {
     pub(crate) fn applied(&mut self, dot: Option<Dot>, path: Path) {
         let Some(open) = &mut self.open else { return };
         match path {
-            Path::Synced { from } | Path::Joined { from } => {
+            Path::Synced { from } | Path::Transferred { from } => {
                 open.sources.insert(from);
-                open.by_cells |= matches!(path, Path::Joined { .. });
+                open.by_cells |= matches!(path, Path::Transferred { .. });
             }
             Path::Local | Path::Pushed { .. } | Path::Relayed { .. } => {
-                dot.into_iter().for_each(|dot| _ = open.held.insert(dot));
+                dot.into_iter().for_each(|dot| _ = open.baseline.insert(dot));
             }
         }
     }
@@ -143,13 +143,13 @@ impl CatchUp {
     /// Ends the catch-up if it is complete, or makes no progress. It needs no timer, because each round calls it.
     pub(crate) fn settle(&mut self, cx: &mut Context, state: &State) {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
-        self.indirect = state.members().online().filter(|id| !open.has_met(state, *id)).collect();
+        self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
         if open.done.is_empty() {
             (open.done, open.done_at) = (open.sources, cx.now());
         }
         cx.event(Event::CaughtUp {
             peers: open.done.into_iter().collect(),
-            received: state.replica().clock().count_minus(&open.held),
+            received: state.replica().clock().count_minus(&open.baseline),
             sent: open.sent,
             by_cells: open.by_cells,
             after: open.done_at.since(open.began),
@@ -168,7 +168,7 @@ impl Open {
         }
         if self.waiting.is_empty() {
             let mut expected = state.members().others().filter(|member| !member.stopped);
-            return self.gather_until <= cx.now() || expected.all(|member| self.has_met(state, member.node));
+            return self.open_until <= cx.now() || expected.all(|member| self.has_synced(state, member.node));
         }
         if !self.is_stuck(cx, state) {
             return false;
@@ -181,7 +181,7 @@ impl Open {
         true
     }
 
-    fn has_met(&self, state: &State, id: NodeId) -> bool {
+    fn has_synced(&self, state: &State, id: NodeId) -> bool {
         self.done.contains(&id) || state.agrees(id)
     }
 
@@ -201,7 +201,7 @@ impl Open {
             state.peers().get(id).map_or(0, |peer| returning.ours.count_minus(peer.known()))
         };
         let lacking = self.waiting.iter().map(lacks).fold(0, u64::saturating_add);
-        let progress = Some((state.replica().clock().count_minus(&self.held), lacking));
+        let progress = Some((state.replica().clock().count_minus(&self.baseline), lacking));
         std::mem::replace(&mut self.progress, progress) == progress
     }
 }
@@ -210,7 +210,7 @@ impl Returning {
     /// Whether the peer holds what we held, and we hold what it has reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };
-        state.is_in_step(peer)
+        state.is_in_sync(peer)
             || peer.known().contains_all(&self.ours) && state.replica().clock().contains_all(peer.known())
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes that would
 /// still fit must not queue behind the checkpoint.
-const AFTER_FAILURE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
@@ -46,8 +46,8 @@ impl Checkpoints {
         let is_requested = std::mem::take(&mut self.is_requested) && logged > 0;
         let is_due = logged.max(replica.changed_cells() as u64) >= cx.config().checkpoint_rows;
         // A failed checkpoint isn't retried at once, and one per log position is enough.
-        let is_resting = self.from > cx.now() || logged == 0;
-        if is_requested || is_due && !is_resting {
+        let must_wait = self.from > cx.now() || logged == 0;
+        if is_requested || is_due && !must_wait {
             let checkpoint = Box::new(replica.checkpoint());
             self.writing = Some(checkpoint.cells.iter().map(|(key, _)| key.clone()).collect());
             self.logged = replica.logged();
@@ -63,6 +63,6 @@ impl Checkpoints {
         let keys = self.writing.take().unwrap_or_default();
         cx.event(Event::CheckpointFailed { cells: keys.len(), why });
         replica.checkpoint_failed(keys);
-        self.from = cx.now() + AFTER_FAILURE;
+        self.from = cx.now() + RETRY_DELAY;
     }
 }

@@ -2,7 +2,7 @@
 //! does `gossip` make them visible, acknowledge them and send them to peers.
 
 use crate::context::Context;
-use crate::queue::{Batch, Gathering, Queue, Received, Write};
+use crate::queue::{Batch, CommitDelay, Queue, Received, Write};
 use crate::state::State;
 use crate::transfer::Rows;
 use crate::waits::Waits;
@@ -17,11 +17,11 @@ use std::time::Duration;
 
 /// Group-commit delay: how long the next commit waits for clients that were just answered. One local round trip, at
 /// timer resolution.
-const GATHER: Duration = Duration::from_millis(1);
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// Minimum duration of a commit for which this delay is worthwhile.
-const GATHER_WORTH: Duration = Duration::from_millis(4);
+const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
 /// How long a process runs before it writes, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] lives.
-const STEADY_AFTER: Duration = Duration::from_secs(60);
+const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct Commits {
@@ -32,10 +32,10 @@ pub(crate) struct Commits {
     refused: Vec<(Dot, Refusal)>,
     /// Expired values that this node should delete.
     expired: Vec<(Key, Dot)>,
-    at_disk: Option<Batch>,
+    in_flight: Option<Batch>,
     next_batch: u64,
     /// Whether the next batch is delayed for clients that were just answered.
-    gathering: Option<Gathering>,
+    delay: Option<CommitDelay>,
     /// Clients that wait for other members.
     waits: Waits,
     /// When this process may first write: later than its start only if too many of this node's lives have written.
@@ -44,17 +44,18 @@ pub(crate) struct Commits {
 
 impl Commits {
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let (queue, pending, refused, expired, at_disk, gathering, waits) = Default::default();
+        let (queue, pending, refused, expired, in_flight, delay, waits) = Default::default();
         let node = replica.me().node;
-        let lives = replica.clock().replicas().filter(|life| life.node == node).count();
-        let writes_from = if lives < UNTHROTTLED_GENERATIONS_MAX { now } else { now + STEADY_AFTER };
-        Commits { queue, pending, refused, expired, at_disk, next_batch: 1, gathering, waits, writes_from }
+        let generations = replica.clock().replicas().filter(|writer| writer.node == node).count();
+        let writes_from =
+            if generations < UNTHROTTLED_GENERATIONS_MAX { now } else { now + CRASH_LOOP_DELAY };
+        Commits { queue, pending, refused, expired, in_flight, next_batch: 1, delay, waits, writes_from }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        let waits = self.at_disk.is_none() && self.queue.entries() > 0;
-        let gathered = self.gathering.filter(|_| waits).map(|gathering| gathering.until);
-        gathered.into_iter().chain(self.waits.next_deadline()).min()
+        let waits = self.in_flight.is_none() && self.queue.entries() > 0;
+        let delay_ends = self.delay.filter(|_| waits).map(|delay| delay.until);
+        delay_ends.into_iter().chain(self.waits.next_deadline()).min()
     }
 
     /// Received dots that are queued for the disk or being written.
@@ -88,8 +89,8 @@ impl Commits {
         if ops > BATCH_OPS_MAX {
             return Err(WriteError::TooManyOps { ops, max: BATCH_OPS_MAX });
         }
-        let at_disk = self.at_disk.as_ref().map_or(0, |batch| batch.writes.len());
-        if write.wait != Wait::Local && !self.waits.has_room(self.queue.writes().len() + at_disk) {
+        let in_flight = self.in_flight.as_ref().map_or(0, |batch| batch.writes.len());
+        if write.wait != Wait::Local && !self.waits.has_capacity(self.queue.writes().len() + in_flight) {
             return Err(WriteError::TooManyWaits { waiting });
         }
         let waiting = self.queue.entries() + state.replica().staged().len();
@@ -100,7 +101,7 @@ impl Commits {
         if self.queue.cancel(request) || self.waits.cancel(request) {
             return;
         }
-        if let Some(batch) = &mut self.at_disk
+        if let Some(batch) = &mut self.in_flight
             && batch.writes.iter().any(|(write, _)| write.request == request)
         {
             batch.cancelled.insert(request);
@@ -127,9 +128,9 @@ impl Commits {
             }
             answered += usize::from(self.waits.open(cx, state.members(), &write, staged));
         }
-        let is_worth_it = answered > 1 && batch.given + GATHER_WORTH <= cx.now();
+        let is_worth_it = answered > 1 && batch.submitted + COMMIT_DELAY_THRESHOLD <= cx.now();
         let writes = answered + self.queue.writes().len();
-        self.gathering = is_worth_it.then_some(Gathering { writes, until: cx.now() + GATHER });
+        self.delay = is_worth_it.then_some(CommitDelay { writes, until: cx.now() + COMMIT_DELAY });
     }
 
     /// Answers the clients that waited for a peer, which is known to hold more than before.
@@ -164,7 +165,7 @@ impl Commits {
     }
 
     pub(crate) fn is_disk_free(&self) -> bool {
-        self.at_disk.is_none()
+        self.in_flight.is_none()
     }
 
     /// Writes rows of a transfer of whole cells.
@@ -174,7 +175,7 @@ impl Commits {
         let (id, first, replaced) = (batch.id, replica.position() + 1, transferred.replaced.clone());
         batch.transferred = Some(transferred);
         cx.output(Output::Persist { batch: id, first, rows, replaced });
-        self.at_disk = Some(batch);
+        self.in_flight = Some(batch);
     }
 
     fn new_batch(&mut self, cx: &Context) -> Batch {
@@ -186,7 +187,7 @@ impl Commits {
     /// Stages all queued entries, up to the size of a commit, and writes them. Returns the batch if there is nothing to
     /// write, because every entry was refused or a duplicate: it is finished already.
     pub(crate) fn commit(&mut self, cx: &mut Context, state: &mut State) -> Option<Batch> {
-        if self.queue.entries() == 0 && self.expired.is_empty() || self.is_gathering(cx.now()) {
+        if self.queue.entries() == 0 && self.expired.is_empty() || self.is_delayed(cx.now()) {
             return None;
         }
         let mut batch = self.new_batch(cx);
@@ -200,18 +201,16 @@ impl Commits {
         batch.bundles = state.replica_mut().sign(cx.signer()).to_vec();
         let rows = batch.bundles.iter().cloned().map(Row::Bundle).collect();
         cx.output(Output::Persist { batch: batch.id, first, rows, replaced: Vec::new() });
-        self.at_disk = Some(batch);
+        self.in_flight = Some(batch);
         None
     }
 
     /// Whether the next batch waits for the clients that were just answered.
-    fn is_gathering(&mut self, now: Moment) -> bool {
-        self.gathering = self.gathering.filter(|gathering| {
-            gathering.until > now
-                && self.queue.writes().len() < gathering.writes
-                && !self.queue.has_received()
+    fn is_delayed(&mut self, now: Moment) -> bool {
+        self.delay = self.delay.filter(|delay| {
+            delay.until > now && self.queue.writes().len() < delay.writes && !self.queue.has_received()
         });
-        self.gathering.is_some()
+        self.delay.is_some()
     }
 
     fn stage_expired(&mut self, cx: &Context, replica: &mut Replica) {
@@ -254,12 +253,12 @@ impl Commits {
                     let writer = bundle.author();
                     let ahead = bundle.entries().iter().filter_map(|entry| entry.hlc.ahead_ms(wall)).max();
                     if let Some(ms) = ahead
-                        && state.members_mut().reports_clock(writer, cx.now())
+                        && state.members_mut().should_report_skew(writer, cx.now())
                     {
                         cx.event(Event::ClockAhead { peer: writer, ms });
                     }
                 }
-                Staged::Duplicate | Staged::Promised => {}
+                Staged::Duplicate | Staged::InTransfer => {}
                 Staged::Refused(why) => {
                     if let Some(from) = path.peer().filter(|_| why != Refusal::Busy) {
                         let dot = bundle.first();
@@ -280,7 +279,7 @@ impl Commits {
 
     /// The disk has written a batch, or certainly hasn't.
     pub(crate) fn written(&mut self, id: BatchId) -> Option<Batch> {
-        self.at_disk.take_if(|batch| batch.id == id)
+        self.in_flight.take_if(|batch| batch.id == id)
     }
 
     /// The entries of a batch are in the replica, or were dropped.

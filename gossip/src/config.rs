@@ -2,7 +2,7 @@
 
 use chinwag_base::NodeId;
 use chinwag_base::limits::{CHUNK_BYTES_MAX, PUSH_PEERS_MAX};
-use chinwag_crdt::{Checkpoint, Clock, Row, Stock};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Row};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,26 +17,26 @@ pub struct Config {
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
     /// How long a gap left by a push may last before the peer is asked; reordered pushes close it by themselves.
-    pub gap_patience: Duration,
+    pub gap_timeout: Duration,
     /// Up to this many peers, a writer pushes to all of them directly. With more, or if some members aren't connected,
     /// entries travel along the tree.
     pub push_peers_max: usize,
     /// How long an announced entry may take to arrive along the tree before it is fetched. Must exceed the difference
     /// between the two paths, or the tree never settles.
-    pub graft_patience: Duration,
+    pub graft_timeout: Duration,
     /// How long entries are wanted along two paths after one had to be fetched.
-    pub trouble: Duration,
+    pub dual_path_duration: Duration,
     /// How long a peer's clock may differ from ours before an additional exchange starts. Entries in flight make clocks
     /// differ for a round trip and two fsyncs. Doubles, up to three times, with each exchange that found nothing new.
-    pub difference_patience: Duration,
+    pub difference_timeout: Duration,
     /// Minimum time between two additional exchanges.
     pub exchange_spacing: Duration,
     /// Time-out of a request. Generous, because a chunk takes seconds on a slow link.
     pub exchange_timeout: Duration,
     /// When entries requested from one peer may be requested from another too.
-    pub chunk_patience: Duration,
+    pub chunk_retry_timeout: Duration,
     /// How long a peer is left alone that didn't deliver what it claimed to hold, or whose bulk lane is full.
-    pub rest: Duration,
+    pub peer_backoff: Duration,
     /// Maximum size of the log in bytes. Beyond it the oldest entries are dropped, even if members still lack them.
     pub log_bytes_max: usize,
     /// Maximum size of a slice of whole cells in bytes. A slice contains at least one part of a cell.
@@ -51,15 +51,15 @@ impl Default for Config {
             round: Duration::from_secs(1),
             settle: Duration::from_millis(20),
             summary_spacing: Duration::from_millis(50),
-            gap_patience: Duration::from_millis(50),
+            gap_timeout: Duration::from_millis(50),
             push_peers_max: PUSH_PEERS_MAX,
-            graft_patience: Duration::from_millis(150),
-            trouble: Duration::from_secs(300),
-            difference_patience: Duration::from_millis(100),
+            graft_timeout: Duration::from_millis(150),
+            dual_path_duration: Duration::from_secs(300),
+            difference_timeout: Duration::from_millis(100),
             exchange_spacing: Duration::from_millis(50),
             exchange_timeout: Duration::from_secs(10),
-            chunk_patience: Duration::from_secs(2),
-            rest: Duration::from_secs(5),
+            chunk_retry_timeout: Duration::from_secs(2),
+            peer_backoff: Duration::from_secs(5),
             log_bytes_max: 32 * 1024 * 1024,
             slice_bytes_max: CHUNK_BYTES_MAX,
             checkpoint_rows: 4_096,
@@ -71,7 +71,7 @@ impl Default for Config {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Recovered {
     /// The last checkpoint.
-    pub checkpoint: Checkpoint<Stock>,
+    pub checkpoint: Checkpoint<CellStoreBuilder>,
     /// All remaining log rows by position, ascending; damaged ones are [`Row::Lost`].
     pub rows: Vec<(u64, Row)>,
     /// [`Gossip::acknowledged`](crate::Gossip::acknowledged), as last stored. It may be outdated or empty.

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Diff {
     /// Whether the peer is known to hold exactly our state.
-    pub in_step: bool,
+    pub in_sync: bool,
     /// Whether it has sent any part of its clock.
-    pub told: bool,
+    pub has_reported: bool,
     /// The digest of its state, as last received.
     pub digest: Option<Digest>,
     /// Number of writes that we hold and the peer is not known to hold.
@@ -23,7 +23,7 @@ pub struct Diff {
     /// Number of writes that the peer holds and we don't, by author.
     pub we_lack: BTreeMap<NodeId, u64>,
     /// Whether its clock exceeded the limit, so that we may lack more.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// How a connected peer differs from this node; `None` if it isn't connected, because nothing is known about it.
@@ -31,16 +31,16 @@ pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
     let peer = state.peers().get(&peer)?;
     let (replica, ours) = (state.replica(), state.replica().clock());
     let mut diff = Diff {
-        in_step: state.is_in_step(peer),
-        told: peer.has_reported(),
+        in_sync: state.is_in_sync(peer),
+        has_reported: peer.has_reported(),
         digest: peer.summary().map(|summary| summary.state),
-        is_cut: peer.is_cut(),
+        is_truncated: peer.is_truncated(),
         ..Diff::default()
     };
     for (replica, span) in peer.known().minus(ours) {
         *diff.we_lack.entry(replica.node).or_default() += span.end() - span.start() + 1;
     }
-    if diff.in_step {
+    if diff.in_sync {
         return Some(diff);
     }
     diff.they_lack = ours.count_minus(peer.known());

@@ -18,10 +18,10 @@ pub enum Event {
         age_ms: u64,
     },
     /// Values of a cell may have been hidden or shown again, because a lease is over or their writer is down or back.
-    Toggled {
+    VisibilityChanged {
         /// The key or field.
         key: Key,
-        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_toggled`].
+        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_visibility_changes`].
         stored: Vec<Read>,
     },
     /// An exchange that we started is complete: we hold everything that the peer reported.
@@ -38,7 +38,7 @@ pub enum Event {
         after: Duration,
     },
     /// A peer has connected, or an offline member has given a sign of life. [`Event::CaughtUp`] follows, and counts all entries that arrive by
-    /// [`Path::Synced`] or [`Path::Joined`] until then.
+    /// [`Path::Synced`] or [`Path::Transferred`] until then.
     CatchUpBegan,
     /// This node and the peers that have connected since [`Event::CatchUpBegan`] hold each other's writes, or have stopped making
     /// progress.
@@ -59,7 +59,7 @@ pub enum Event {
         /// The peer.
         peer: NodeId,
         /// The reason.
-        why: Abandoned,
+        why: AbandonReason,
     },
     /// All members are online and known to hold our state. Reported once per change. Requires a connection to every
     /// member, because unconnected ones send no summaries.
@@ -134,7 +134,7 @@ pub enum Event {
     },
     /// Progress of a transfer of whole cells, which happens when no log has the missing entries any more. At most once
     /// a second.
-    CellsComing {
+    TransferProgress {
         /// The sender.
         from: NodeId,
         /// Cells received so far.
@@ -143,7 +143,7 @@ pub enum Event {
         of: Option<usize>,
     },
     /// The whole state has been compared cell by cell.
-    CellsDone {
+    TransferDone {
         /// The sender of the last cells.
         from: NodeId,
         /// Number of cells received.
@@ -167,7 +167,7 @@ pub enum Event {
         overwritten: usize,
     },
     /// Whole cells, or the promise for them, were refused.
-    CellsRefused {
+    TransferRefused {
         /// The sender.
         from: NodeId,
         /// The reason, for people.
@@ -237,7 +237,7 @@ pub enum Path {
         from: NodeId,
     },
     /// Contained in a whole cell, because no log has the entry any more.
-    Joined {
+    Transferred {
         /// The peer that sent the cell.
         from: NodeId,
     },
@@ -251,14 +251,14 @@ impl Path {
             Path::Pushed { by: peer }
             | Path::Relayed { by: peer }
             | Path::Synced { from: peer }
-            | Path::Joined { from: peer } => Some(peer),
+            | Path::Transferred { from: peer } => Some(peer),
         }
     }
 }
 
 /// Why an exchange or a request was abandoned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Abandoned {
+pub enum AbandonReason {
     /// No answer in time.
     Timeout,
     /// The peer is disconnected.
@@ -266,7 +266,7 @@ pub enum Abandoned {
     /// The peer's bulk lane is full.
     LaneFull,
     /// The peer didn't deliver what it claimed to hold.
-    Barren,
+    Undelivered,
     /// Our own disk refused the entries.
     Disk,
 }
@@ -279,13 +279,13 @@ pub enum Refusal {
     Unsolicited,
     /// Pushed entries with another author than the sender.
     #[error("it pushed entries that it did not write")]
-    NotItsOwn,
+    NotAuthor,
     /// A clock that covers dots of this node that were never written.
     #[error("its clock covers writes that this node never made")]
     BogusClock,
     /// Pushed entries of an earlier process life than those pushed before.
     #[error("it pushed entries of an earlier process life")]
-    EarlierLife,
+    StaleGeneration,
     /// A request for more than a chunk, or for invalid ranges.
     #[error("it asked for a malformed range of entries")]
     MalformedWant,

@@ -6,7 +6,7 @@
 
 use crate::context::Context;
 use crate::versions::Version;
-use crate::{Abandoned, Event};
+use crate::{AbandonReason, Event};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ struct Exchange {
     version: Version,
     began: Moment,
     /// When the peer last answered.
-    heard: Moment,
+    answered: Moment,
     /// Whether the peer has sent its clock.
     has_reported: bool,
     /// Entries received from the peer, and sent to it.
@@ -31,13 +31,13 @@ struct Exchange {
 
 /// Earlier exchanges with a peer.
 #[derive(Debug, Default)]
-struct Past {
+struct History {
     /// When the last one was completed.
-    met: Option<Moment>,
+    last_exchange: Option<Moment>,
     /// When that one began.
     began: Option<Moment>,
     /// Consecutive exchanges that found a difference but delivered nothing.
-    fruitless: u32,
+    empty_in_a_row: u32,
 }
 
 /// All exchanges with connected peers.
@@ -46,7 +46,7 @@ pub(crate) struct Exchanges {
     open: BTreeMap<NodeId, Exchange>,
     /// When to start additional exchanges.
     planned: BTreeMap<NodeId, Moment>,
-    past: BTreeMap<NodeId, Past>,
+    history: BTreeMap<NodeId, History>,
     next_round: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
@@ -57,12 +57,12 @@ pub(crate) struct Exchanges {
 impl Exchanges {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let next_round = cx.now() + cx.jittered(cx.config().round);
-        let (open, planned, past) = Default::default();
-        Exchanges { open, planned, past, next_round, spaced_until: cx.now(), postponed_until: cx.now() }
+        let (open, planned, history) = Default::default();
+        Exchanges { open, planned, history, next_round, spaced_until: cx.now(), postponed_until: cx.now() }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
-        let ends = self.open.values().map(|exchange| exchange.heard + cx.config().exchange_timeout);
+        let ends = self.open.values().map(|exchange| exchange.answered + cx.config().exchange_timeout);
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
         let starts = free.map(|(_, at)| self.start_of(*at, cx));
         ends.chain(starts).fold(self.next_round, Moment::min)
@@ -78,13 +78,14 @@ impl Exchanges {
     }
 
     /// The peer to meet in a round: of two random ones, that with the older last exchange.
-    pub(crate) fn draw(&self, cx: &mut Context) -> Option<NodeId> {
-        let free: Vec<NodeId> = self.past.keys().copied().filter(|id| !self.open.contains_key(id)).collect();
+    pub(crate) fn pick_peer(&self, cx: &mut Context) -> Option<NodeId> {
+        let free: Vec<NodeId> =
+            self.history.keys().copied().filter(|id| !self.open.contains_key(id)).collect();
         if free.is_empty() {
             return None;
         }
-        let drawn = [0; 2].map(|_| free[cx.random(free.len())]);
-        drawn.into_iter().min_by_key(|id| self.met(*id))
+        let picked = [0; 2].map(|_| free[cx.random(free.len())]);
+        picked.into_iter().min_by_key(|id| self.last_exchange(*id))
     }
 
     /// The most overdue additional exchange, if the spacing allows one.
@@ -105,12 +106,12 @@ impl Exchanges {
 
     /// Delays the additional exchanges, each by a round at most: a peer may promise much and deliver little.
     pub(crate) fn postpone(&mut self, cx: &Context) {
-        self.postponed_until = cx.now() + cx.config().difference_patience;
+        self.postponed_until = cx.now() + cx.config().difference_timeout;
     }
 
     /// Plans an exchange at `at` or earlier.
     pub(crate) fn plan(&mut self, with: NodeId, at: Moment) {
-        if self.past.contains_key(&with) {
+        if self.history.contains_key(&with) {
             self.planned.entry(with).and_modify(|before| *before = at.min(*before)).or_insert(at);
         }
     }
@@ -119,12 +120,12 @@ impl Exchanges {
     /// entries already in flight: so the difference must last longer after each such exchange.
     pub(crate) fn plan_for_difference(&mut self, with: NodeId, cx: &Context) {
         const DOUBLINGS_MAX: u32 = 3;
-        let fruitless = self.past.get(&with).map_or(0, |past| past.fruitless);
-        self.plan(with, cx.now() + cx.config().difference_patience * (1 << fruitless.min(DOUBLINGS_MAX)));
+        let empty_in_a_row = self.history.get(&with).map_or(0, |history| history.empty_in_a_row);
+        self.plan(with, cx.now() + cx.config().difference_timeout * (1 << empty_in_a_row.min(DOUBLINGS_MAX)));
     }
 
     /// The peer holds what we hold.
-    pub(crate) fn unplan(&mut self, with: NodeId) {
+    pub(crate) fn cancel_planned(&mut self, with: NodeId) {
         self.planned.remove(&with);
     }
 
@@ -132,26 +133,26 @@ impl Exchanges {
     /// the others hold.
     pub(crate) fn connected(&mut self, peer: NodeId) -> bool {
         self.disconnected(peer);
-        let is_busy = self.open.keys().any(|id| self.met(*id).is_none());
-        self.past.insert(peer, Past::default());
+        let is_busy = self.open.keys().any(|id| self.last_exchange(*id).is_none());
+        self.history.insert(peer, History::default());
         !is_busy
     }
 
     /// Returns whether an exchange was open.
     pub(crate) fn disconnected(&mut self, peer: NodeId) -> bool {
         self.planned.remove(&peer);
-        self.past.remove(&peer);
+        self.history.remove(&peer);
         self.open.remove(&peer).is_some()
     }
 
     /// Whether an exchange with a peer has begun after `since`, and is complete.
-    pub(crate) fn has_met_since(&self, peer: NodeId, since: Moment) -> bool {
-        self.past.get(&peer).is_some_and(|past| past.began > Some(since))
+    pub(crate) fn has_exchanged_since(&self, peer: NodeId, since: Moment) -> bool {
+        self.history.get(&peer).is_some_and(|history| history.began > Some(since))
     }
 
     /// When the last exchange with a peer was completed.
-    pub(crate) fn met(&self, peer: NodeId) -> Option<Moment> {
-        self.past.get(&peer)?.met
+    pub(crate) fn last_exchange(&self, peer: NodeId) -> Option<Moment> {
+        self.history.get(&peer)?.last_exchange
     }
 }
 
@@ -159,9 +160,9 @@ impl Exchanges {
 impl Exchanges {
     pub(crate) fn begin(&mut self, with: NodeId, number: u32, clock: Clock, version: Version, now: Moment) {
         self.planned.remove(&with);
-        let (began, heard, has_reported, received, sent) = (now, now, false, 0, 0);
+        let (began, answered, has_reported, received, sent) = (now, now, false, 0, 0);
         self.open
-            .insert(with, Exchange { number, clock, version, began, heard, has_reported, received, sent });
+            .insert(with, Exchange { number, clock, version, began, answered, has_reported, received, sent });
     }
 
     /// The peer has answered exchange `number`: it holds the same as we did. Returns our clock of then, and its version.
@@ -179,13 +180,13 @@ impl Exchanges {
     /// The peer has sent a part of its clock, or `all` of it.
     pub(crate) fn reported(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
-            (exchange.has_reported, exchange.heard) = (exchange.has_reported || all, now);
+            (exchange.has_reported, exchange.answered) = (exchange.has_reported || all, now);
         }
     }
 
     pub(crate) fn received(&mut self, peer: NodeId, entries: usize, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
-            (exchange.received, exchange.heard) = (exchange.received + entries, now);
+            (exchange.received, exchange.answered) = (exchange.received + entries, now);
         }
     }
 
@@ -196,7 +197,7 @@ impl Exchanges {
     }
 
     /// Completes the exchanges whose peer has sent its clock and has nothing left, by `has_more`.
-    pub(crate) fn finish_served(&mut self, cx: &mut Context, mut has_more: impl FnMut(NodeId) -> bool) {
+    pub(crate) fn finish_completed(&mut self, cx: &mut Context, mut has_more: impl FnMut(NodeId) -> bool) {
         let reported = self.open.iter().filter(|(_, exchange)| exchange.has_reported);
         for peer in reported.map(|(id, _)| *id).collect::<Vec<_>>() {
             if !has_more(peer) {
@@ -207,23 +208,23 @@ impl Exchanges {
 
     fn finish(&mut self, peer: NodeId, equal: bool, cx: &mut Context) -> Option<Exchange> {
         let exchange = self.open.remove(&peer)?;
-        let past = self.past.entry(peer).or_default();
-        (past.met, past.began) = (Some(cx.now()), Some(exchange.began));
+        let history = self.history.entry(peer).or_default();
+        (history.last_exchange, history.began) = (Some(cx.now()), Some(exchange.began));
         let is_worth_it = equal || exchange.received > 0;
-        past.fruitless = if is_worth_it { 0 } else { past.fruitless.saturating_add(1) };
+        history.empty_in_a_row = if is_worth_it { 0 } else { history.empty_in_a_row.saturating_add(1) };
         let Exchange { sent, received, began, .. } = exchange;
         cx.event(Event::ExchangeDone { peer, equal, sent, received, after: cx.now().since(began) });
         Some(exchange)
     }
 
     pub(crate) fn timed_out(&self, cx: &Context) -> Vec<NodeId> {
-        let is_over = |exchange: &Exchange| exchange.heard + cx.config().exchange_timeout <= cx.now();
+        let is_over = |exchange: &Exchange| exchange.answered + cx.config().exchange_timeout <= cx.now();
         self.open.iter().filter(|(_, exchange)| is_over(exchange)).map(|(id, _)| *id).collect()
     }
 
     /// Drops the exchange with a peer. Returns whether there was one.
-    pub(crate) fn abandon(&mut self, peer: NodeId, why: Abandoned, now: Moment) -> bool {
-        if why == Abandoned::Timeout {
+    pub(crate) fn abandon(&mut self, peer: NodeId, why: AbandonReason, now: Moment) -> bool {
+        if why == AbandonReason::Timeout {
             // This process may have been suspended: start again at once.
             self.plan(peer, now);
         }

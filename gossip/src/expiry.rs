@@ -17,10 +17,10 @@ use chinwag_crdt::Dot;
 use std::time::Duration;
 
 /// How long a process runs before it concludes that a writer is no member, since it knows no members at first.
-const ACQUAINTED_AFTER: Duration = Duration::from_secs(60);
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a ttl must have elapsed before we delete the value for another writer, which may be about to.
-const IN_ITS_STEAD_AFTER: Duration = Duration::from_secs(5);
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// When the next lease expires, so that its value is hidden on time and not at the next input.
 pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
@@ -34,41 +34,42 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
     // A writer that is down, or may no longer write, can't delete its values.
-    let is_able = |writer| members.get(writer).is_some_and(|member| member.alive && member.role.may_write());
+    let can_delete =
+        |writer| members.get(writer).is_some_and(|member| member.alive && member.role.may_write());
     let is_ours = |writer: NodeId| {
         members.get(me.node).is_none_or(|member| member.role.may_write())
-            && (writer == me.node || !is_able(writer) && members.is_lowest_writer())
+            && (writer == me.node || !can_delete(writer) && members.is_lowest_writer())
     };
     let is_due = |(_, dot, since): &(&Key, Dot, Duration)| {
         let writer = dot.replica.node;
-        (writer == me.node || *since >= IN_ITS_STEAD_AFTER) && is_ours(writer)
+        (writer == me.node || *since >= TAKEOVER_DELAY) && is_ours(writer)
     };
     let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
     // They are sorted by writer and may be many, so each writer is judged once.
-    let mut judged: Option<(ReplicaId, bool)> = None;
-    let mut is_over_for_good = |life: ReplicaId| match judged {
-        Some((judged, is_over)) if judged == life => is_over,
+    let mut cached: Option<(ReplicaId, bool)> = None;
+    let mut has_ended = |writer: ReplicaId| match cached {
+        Some((cached, is_over)) if cached == writer => is_over,
         _ => {
-            let is_over = is_over_for_good(cx, state, life, began);
-            judged = Some((life, is_over));
+            let is_over = has_ended(cx, state, writer, began);
+            cached = Some((writer, is_over));
             is_over
         }
     };
-    let is_over = |(_, dot): &(&Key, Dot)| is_over_for_good(dot.replica) && is_ours(dot.replica.node);
-    let for_life = state.replica().lent_for_life().filter(is_over).map(|(key, dot)| (key.clone(), dot));
-    by_time.chain(for_life).take(COMMIT_ENTRIES_MAX).collect()
+    let is_over = |(_, dot): &(&Key, Dot)| has_ended(dot.replica) && is_ours(dot.replica.node);
+    let ephemeral = state.replica().ephemeral_leases().filter(is_over).map(|(key, dot)| (key.clone(), dot));
+    by_time.chain(ephemeral).take(COMMIT_ENTRIES_MAX).collect()
 }
 
 /// Whether a process life can never return.
-fn is_over_for_good(cx: &Context, state: &State, life: ReplicaId, began: Moment) -> bool {
-    if life.node == cx.me().node {
-        return life != cx.me();
+fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> bool {
+    if writer.node == cx.me().node {
+        return writer != cx.me();
     }
-    match state.members().get(life.node) {
+    match state.members().get(writer.node) {
         Some(member) => {
-            member.generation > life.generation || member.stopped && member.generation == life.generation
+            member.generation > writer.generation || member.stopped && member.generation == writer.generation
         }
-        None if state.members().is_ended_guest(life.node) => false,
-        None => state.members().are_known() && cx.now().since(began) >= ACQUAINTED_AFTER,
+        None if state.members().is_ended_guest(writer.node) => false,
+        None => state.members().are_known() && cx.now().since(began) >= MEMBER_LIST_TIMEOUT,
     }
 }

@@ -14,7 +14,7 @@ use crate::queue::{Batch, Write};
 use crate::state::{Acceptance, State};
 use crate::stuck::Differences;
 use crate::trace::Traces;
-use crate::transfer::Coming;
+use crate::transfer::TransferProgress;
 use crate::{
     BatchId, Config, Diff, Event, Input, Member, Message, Output, Path, PeerView, Recovered, Refusal,
     WriteError, diff, expiry,
@@ -107,7 +107,7 @@ impl Core for Gossip {
 
     fn handle(&mut self, now: Moment, input: Input) {
         self.cx.pass_time(now);
-        self.state.end_rests(self.cx.now());
+        self.state.expire_backoffs(self.cx.now());
         if let Input::Wall(wall) = input {
             if !self.cx.has_wall() {
                 self.note_recovered_writes(wall);
@@ -171,7 +171,7 @@ impl Core for Gossip {
                 self.commits.written(batch).into_iter().for_each(|batch| self.on_durable(batch));
             }
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
-            Input::WriteDown => {
+            Input::RequestCheckpoint => {
                 state.cut_log(cx.config().log_bytes_max);
                 self.checkpoints.request();
             }
@@ -193,7 +193,7 @@ impl Core for Gossip {
             self.commits.next_deadline(),
             self.broadcast.next_deadline(),
             self.traces.next_deadline(),
-            self.state.next_end_of_rest(),
+            self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
         ];
         deadlines.into_iter().flatten().min()
@@ -203,9 +203,9 @@ impl Core for Gossip {
 impl Gossip {
     /// Lets the parts continue after an input, in the order in which one gives work to the next.
     fn settle(&mut self) {
-        self.pass_on_news();
+        self.propagate_peer_updates();
         self.commit();
-        self.pass_on_news();
+        self.propagate_peer_updates();
         let Gossip { cx, state, commits, .. } = self;
         self.anti_entropy.settle(cx, state, commits.pending(), commits.queue().entries());
         self.traces.close(cx, state);
@@ -216,26 +216,26 @@ impl Gossip {
         let has_changed = std::mem::replace(&mut self.compared, ours) != ours;
         if has_changed {
             let peers: Vec<NodeId> = state.peers().keys().copied().collect();
-            self.agreement.judge(state, peers);
+            self.agreement.compare_peers(state, peers);
             self.anti_entropy.state_changed(cx, state);
         }
         self.catch_up.settle(cx, state);
         self.agreement.check(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
-        for (key, stored) in state.replica_mut().take_toggled() {
-            cx.event(Event::Toggled { key, stored });
+        for (key, stored) in state.replica_mut().take_visibility_changes() {
+            cx.event(Event::VisibilityChanged { key, stored });
         }
     }
 
     /// Tells the parts which peers are known to hold more than before, or have another state.
-    fn pass_on_news(&mut self) {
-        let news = self.state.take_news();
-        for peer in &news {
+    fn propagate_peer_updates(&mut self) {
+        let updated = self.state.take_updated();
+        for peer in &updated {
             self.anti_entropy.learned(*peer);
             self.catch_up.learned(&self.state, *peer);
             self.commits.learned(&mut self.cx, &self.state, *peer);
         }
-        self.agreement.judge(&mut self.state, news);
+        self.agreement.compare_peers(&mut self.state, updated);
     }
 
     /// Starts commits, as long as the disk is free. An empty one is finished at once.
@@ -266,20 +266,23 @@ impl Gossip {
 
     /// The connected peers, each with its distance to our state.
     pub fn peers(&self) -> impl Iterator<Item = PeerView> + '_ {
-        let lacked = self.lacked(self.replica().clock());
+        let lacked = self.missing_per_peer(self.replica().clock());
         self.state.peers().iter().zip(lacked).map(|((id, peer), (_, behind))| PeerView {
             peer: *id,
             digest: peer.summary().map(|summary| summary.state),
             behind,
-            in_step: self.state.is_in_step(peer),
-            met: self.anti_entropy.met(*id),
+            in_sync: self.state.is_in_sync(peer),
+            last_exchange: self.anti_entropy.last_exchange(*id),
         })
     }
 
     /// For each connected peer, how many of the writes in `clock` it isn't known to hold; `None` before its first report.
-    pub fn lacked<'a>(&'a self, clock: &'a Clock) -> impl Iterator<Item = (NodeId, Option<u64>)> + 'a {
+    pub fn missing_per_peer<'a>(
+        &'a self,
+        clock: &'a Clock,
+    ) -> impl Iterator<Item = (NodeId, Option<u64>)> + 'a {
         self.state.peers().iter().map(move |(id, peer)| {
-            let lacked = if self.state.is_in_step(peer) { 0 } else { clock.count_minus(peer.known()) };
+            let lacked = if self.state.is_in_sync(peer) { 0 } else { clock.count_minus(peer.known()) };
             (*id, peer.has_reported().then_some(lacked))
         })
     }
@@ -298,7 +301,7 @@ impl Gossip {
     /// Whether a peer has acknowledged all our durable writes on its present connection. False if it isn't connected.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
         self.state.peers().get(&peer).is_some_and(|peer| {
-            self.state.is_in_step(peer)
+            self.state.is_in_sync(peer)
                 || peer.has_reported() && peer.known().contains_all(self.replica().clock())
         })
     }
@@ -342,7 +345,7 @@ impl Gossip {
     /// than a write of its own, or than a cut. [`Input::CompareAll`] starts these exchanges.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let (members, known) = (self.state.members(), self.convergence());
-        let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_met_since(id, since);
+        let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_exchanged_since(id, since);
         match members.online().filter(|id| !agrees(*id)).collect::<Vec<_>>() {
             differing if differing.is_empty() => known,
             differing => Convergence::Differing { differing, missing: members.offline().collect() },
@@ -355,7 +358,7 @@ impl Gossip {
     }
 
     /// Whether no checkpoint is requested or in progress.
-    pub fn is_written_down(&self) -> bool {
+    pub fn is_checkpoint_done(&self) -> bool {
         self.checkpoints.are_done()
     }
 
@@ -365,14 +368,14 @@ impl Gossip {
     }
 
     /// The progress of the current transfer of whole cells, if any.
-    pub fn coming(&self) -> Option<Coming> {
-        self.anti_entropy.coming()
+    pub fn transfer_progress(&self) -> Option<TransferProgress> {
+        self.anti_entropy.transfer_progress()
     }
 
     /// The number of received messages that took work and brought no new entry: requests for entries or cells, and bundles that
     /// were known or refused. A peer can repeat them for free, so the driver limits their time.
-    pub fn fruitless(&self) -> u64 {
-        self.anti_entropy.requests() + self.broadcast.fruitless()
+    pub fn unproductive_messages(&self) -> u64 {
+        self.anti_entropy.requests() + self.broadcast.unproductive()
     }
 
     /// The wall-clock time at the last input.
@@ -394,7 +397,11 @@ impl Gossip {
         }
         // Once per round.
         state.cut_log(cx.config().log_bytes_max);
-        self.differences.check(cx, state, self.anti_entropy.coming().map(|coming| coming.cells));
+        self.differences.check(
+            cx,
+            state,
+            self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
+        );
         if self.agreement.online_peers_agree() && state.replica().session().is_none() {
             // Every online member has applied whatever our cells contain.
             state.replica_mut().settle_cells();
@@ -406,7 +413,7 @@ impl Gossip {
 
     fn on_members(&mut self, members: Vec<Member>, gone: Vec<NodeId>) {
         for member in members.iter().filter(|member| member.alive) {
-            self.catch_up.sign_of_life(&mut self.cx, &self.state, member.node);
+            self.catch_up.expect_return(&mut self.cx, &self.state, member.node);
         }
         members.into_iter().for_each(|member| self.state.set_member(member));
         gone.into_iter().for_each(|node| self.state.remove_member(node));
@@ -428,7 +435,7 @@ impl Gossip {
             // The frame outlived its connection, whose state was already dropped.
             return;
         }
-        self.catch_up.heard(from);
+        self.catch_up.on_message(from);
         match message {
             Message::Push { bundles } => self.on_bundles(from, bundles, Path::Pushed { by: from }),
             Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),
@@ -448,7 +455,7 @@ impl Gossip {
             }
             message => {
                 let Fetched { bundles, is_graft } = self.anti_entropy.on_message(cx, state, from, message);
-                bundles.iter().for_each(|bundle| self.catch_up.sign_of_life(cx, state, bundle.author()));
+                bundles.iter().for_each(|bundle| self.catch_up.expect_return(cx, state, bundle.author()));
                 let is_pending = |bundle: &Arc<Bundle>| self.missing(bundle).next().is_none();
                 if is_graft && !bundles.iter().all(is_pending) {
                     self.broadcast.fetched(&mut self.cx, &self.state, from);
@@ -463,7 +470,7 @@ impl Gossip {
     /// Bundles that a peer has pushed or forwarded along the tree.
     fn on_bundles(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>, path: Path) {
         let is_relayed = matches!(path, Path::Relayed { .. });
-        let (mut durable, mut copies, mut news) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let (mut durable, mut copies, mut new) = (BTreeSet::new(), Vec::new(), Vec::new());
         let (mut dropped, mut forbidden, mut has_new) = (0, None, false);
         for bundle in bundles {
             let (first, author) = (bundle.first(), bundle.author());
@@ -480,7 +487,7 @@ impl Gossip {
                 }
             } else if missing
                 .iter()
-                .any(|dot| self.state.is_promised(*dot) || self.anti_entropy.is_refused(*dot))
+                .any(|dot| self.state.is_in_transfer(*dot) || self.anti_entropy.is_refused(*dot))
             {
                 continue;
             } else {
@@ -494,19 +501,19 @@ impl Gossip {
                 }
                 has_new = true;
                 // An entry that will be refused never enters the clock, so it could circulate for ever.
-                let goes_on = is_relayed
+                let is_forwarded = is_relayed
                     && !self.broadcast.was_forwarded(&bundle)
-                    && self.replica().would_take(&bundle);
+                    && self.replica().would_accept(&bundle);
                 if !self.receive(&bundle, path) {
                     dropped += bundle.entries().len();
-                } else if goes_on {
-                    news.push(bundle);
+                } else if is_forwarded {
+                    new.push(bundle);
                 }
             }
         }
         let Gossip { cx, state, broadcast, .. } = self;
         if !has_new {
-            broadcast.count_fruitless();
+            broadcast.count_unproductive();
         }
         if let Some(dot) = forbidden {
             cx.refuse_forbidden(from, dot);
@@ -515,9 +522,9 @@ impl Gossip {
         if !durable.is_empty() {
             acknowledge(cx, state, from, durable);
         }
-        if is_relayed && !news.is_empty() {
+        if is_relayed && !new.is_empty() {
             broadcast.delivered(cx, state, from);
-            broadcast.forward(cx, state, news, Some(from));
+            broadcast.forward(cx, state, new, Some(from));
         } else if is_relayed && dropped == 0 {
             broadcast.duplicated(cx, from, &copies);
         }
@@ -526,13 +533,15 @@ impl Gossip {
     fn check_bundle(&mut self, from: NodeId, bundle: &Bundle, is_relayed: bool) -> Result<(), Refusal> {
         let is_own = bundle.author() == from;
         if !is_own && !is_relayed {
-            return Err(Refusal::NotItsOwn);
+            return Err(Refusal::NotAuthor);
         }
         if bundle.first().replica == self.cx.me() && !self.is_durable(bundle) {
             return Err(Refusal::BogusClock);
         }
-        if is_own && !self.state.peer_mut(from).is_some_and(|peer| peer.is_of_newest_life(bundle.first())) {
-            return Err(Refusal::EarlierLife);
+        if is_own
+            && !self.state.peer_mut(from).is_some_and(|peer| peer.is_of_newest_generation(bundle.first()))
+        {
+            return Err(Refusal::StaleGeneration);
         }
         Ok(())
     }
@@ -543,8 +552,8 @@ impl Gossip {
 
     /// The dots of a bundle that are neither here nor on their way to the disk.
     fn missing(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
-        let is_here = |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending().contains(dot);
-        bundle.dots().filter(move |dot| !is_here(*dot))
+        let is_known = |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending().contains(dot);
+        bundle.dots().filter(move |dot| !is_known(*dot))
     }
 
     /// Queues a bundle for the disk. Returns false if there is no room.
@@ -565,7 +574,7 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
             let (changes, is_over) = self.anti_entropy.apply(cx, state, rows);
-            changes.into_iter().for_each(|(from, change)| self.applied(change, Path::Joined { from }));
+            changes.into_iter().for_each(|(from, change)| self.applied(change, Path::Transferred { from }));
             if is_over {
                 self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
             }
@@ -601,8 +610,8 @@ impl Gossip {
         // The writer's clock may be behind, but the write is newer than our last complete exchange with it. Whole cells also
         // contain old writes, so their age says nothing.
         let now = self.cx.now();
-        let met = change.dot.and_then(|dot| self.anti_entropy.met(dot.replica.node));
-        let age = Duration::from_millis(if matches!(path, Path::Joined { .. }) { 0 } else { age_ms });
+        let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
+        let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
         self.agreement.note_write(met.map_or(age, |met| age.min(now.since(met))), now);
         self.catch_up.applied(change.dot, path);
         self.traces.applied(&change, path, wall);
@@ -643,8 +652,8 @@ impl Gossip {
     }
 
     /// The numbers of the last requests for entries and for cells.
-    pub(crate) fn last_questions(&self) -> (u32, u32) {
-        self.anti_entropy.last_questions()
+    pub(crate) fn last_request_numbers(&self) -> (u32, u32) {
+        self.anti_entropy.last_request_numbers()
     }
 
     pub(crate) fn is_idle(&self) -> bool {

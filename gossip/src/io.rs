@@ -111,10 +111,10 @@ pub enum Input {
         /// The reason, for people.
         why: String,
     },
-    /// Write a checkpoint now, and drop unneeded rows from the log. [`Gossip::is_written_down`] reports the completion.
+    /// Write a checkpoint now, and drop unneeded rows from the log. [`Gossip::is_checkpoint_done`] reports the completion.
     ///
-    /// [`Gossip::is_written_down`]: crate::Gossip::is_written_down
-    WriteDown,
+    /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_written_down
+    RequestCheckpoint,
     /// A checkpoint is durable.
     Checkpointed,
     /// A checkpoint is certainly *not* durable.

@@ -100,15 +100,15 @@ mod waits;
 pub use agreement::Convergence;
 pub use config::{Config, Recovered};
 pub use diff::Diff;
-pub use event::{Abandoned, Event, Path, Refusal};
+pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
 pub use message::{Message, Report, Summary};
 pub use peer::PeerView;
 pub use spans::Spans;
 pub use store::MemoryStore;
-pub use trace::{Arrival, Footprint, Trace, TraceError};
-pub use transfer::Coming;
+pub use trace::{Arrival, Trace, TraceError, TraceStatus};
+pub use transfer::TransferProgress;
 
 #[cfg(test)]
 mod tests;

@@ -127,7 +127,7 @@ impl Members {
 
     /// Whether to report now that this writer's clock is wrong. Members only: peers could fill the memory with invented
     /// ids.
-    pub(crate) fn reports_clock(&mut self, node: NodeId, now: Moment) -> bool {
+    pub(crate) fn should_report_skew(&mut self, node: NodeId, now: Moment) -> bool {
         let is_recent = |at: &Moment| *at + CLOCK_AHEAD_SPACING > now;
         let is_due = self.all.contains_key(&node) && !self.clock_reported.get(&node).is_some_and(is_recent);
         if is_due {

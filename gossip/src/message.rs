@@ -4,7 +4,7 @@ use crate::{Arrival, Spans};
 use chinwag_base::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
-use chinwag_crdt::{Bundle, CellId, Clock, Dot, Place, Promise, Slice, Symbol, packed};
+use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Slice, Symbol, TransferContext, packed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ pub enum Message {
     Report(Report),
     /// Bulk, rung 2: requests the receiver's whole clock, because its last report has changes to another clock than the
     /// sender of this has.
-    Tell,
+    WantClock,
     /// Bulk: requests entries, at most one chunk.
     Want {
         /// Identifies the answering chunk.
@@ -101,12 +101,12 @@ pub enum Message {
     },
     /// Bulk, rungs 3 and 4: the answer to an `Open`. Also the answer to any question of a session if the sender can't
     /// provide cells, because some of its own are damaged.
-    Promise {
+    Context {
         /// The number of the question.
         number: u32,
         /// The clock and markers that the cells belong to; `None` if it can't provide cells.
-        #[serde(with = "promise")]
-        promise: Option<Promise>,
+        #[serde(with = "compact_context")]
+        context: Option<TransferContext>,
         /// Number of cells, for progress reports.
         cells: u64,
         /// The sketch of the cells at the same moment.
@@ -124,11 +124,11 @@ pub enum Message {
         keys: BTreeSet<Key>,
     },
     /// Bulk, rung 4: requests the next cells of the whole state.
-    More {
+    NextSlice {
         /// Identifies the question.
         number: u32,
         /// The position after which to continue; `None` for the beginning.
-        after: Option<Place>,
+        after: Option<Cursor>,
     },
     /// Bulk, rungs 3 and 4: the answer to a `More` or to `Cells`, as much as fits a chunk.
     Slice {
@@ -169,7 +169,7 @@ pub enum Message {
     /// Gossip: an announced entry didn't arrive otherwise; the connection becomes eager in both directions.
     Graft,
     /// Bulk, rung 3: requests more symbols of a sketch.
-    Further {
+    MoreSymbols {
         /// Identifies the question.
         number: u32,
         /// Number of symbols already received.
@@ -188,12 +188,12 @@ pub enum Message {
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk, rungs 3 and 4: a piece of a promise that doesn't fit one frame. The last piece is sent as a `Promise`.
+    /// Bulk, rungs 3 and 4: a piece of a promise that doesn't fit one frame. The last piece is sent as a `TransferContext`.
     Piece {
         /// The number of the question.
         number: u32,
         /// Some of the markers, or some replicas of the clock.
-        piece: Promise,
+        piece: TransferContext,
     },
     /// Bulk, rungs 3 and 4: requests the next piece of a promise.
     NextPiece {
@@ -219,41 +219,49 @@ pub struct Report {
 }
 
 /// Encoding of a promise, with its clock in compact form.
-mod promise {
+mod compact_context {
     use chinwag_base::{Key, ReplicaId};
     use chinwag_crdt::clock::compact;
-    use chinwag_crdt::{Clock, Dot, Promise, Run};
+    use chinwag_crdt::{Clock, Dot, Run, TransferContext};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize)]
-    struct Told<'a> {
+    struct Borrowed<'a> {
         #[serde(serialize_with = "compact::serialize")]
         clock: &'a Clock,
-        doomed: &'a [(Dot, Key)],
+        pending_removals: &'a [(Dot, Key)],
         floors: &'a [(Key, ReplicaId, Run)],
     }
 
     #[derive(Deserialize)]
-    struct Heard {
+    struct Owned {
         #[serde(deserialize_with = "compact::deserialize")]
         clock: Clock,
-        doomed: Vec<(Dot, Key)>,
+        pending_removals: Vec<(Dot, Key)>,
         floors: Vec<(Key, ReplicaId, Run)>,
     }
 
     pub(super) fn serialize<S: Serializer>(
-        promise: &Option<Promise>,
+        context: &Option<TransferContext>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let told = promise.as_ref().map(|Promise { clock, doomed, floors }| Told { clock, doomed, floors });
-        told.serialize(serializer)
+        let borrowed = context.as_ref().map(|TransferContext { clock, pending_removals, floors }| Borrowed {
+            clock,
+            pending_removals,
+            floors,
+        });
+        borrowed.serialize(serializer)
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
-    ) -> Result<Option<Promise>, D::Error> {
-        let heard = Option::<Heard>::deserialize(deserializer)?;
-        Ok(heard.map(|Heard { clock, doomed, floors }| Promise { clock, doomed, floors }))
+    ) -> Result<Option<TransferContext>, D::Error> {
+        let owned = Option::<Owned>::deserialize(deserializer)?;
+        Ok(owned.map(|Owned { clock, pending_removals, floors }| TransferContext {
+            clock,
+            pending_removals,
+            floors,
+        }))
     }
 }
 
@@ -270,17 +278,17 @@ impl Message {
             Message::Compare { .. }
             | Message::Same { .. }
             | Message::Report(_)
-            | Message::Tell
+            | Message::WantClock
             | Message::Want { .. }
             | Message::Chunk { .. }
             | Message::Open { .. }
-            | Message::Promise { .. }
-            | Message::Further { .. }
+            | Message::Context { .. }
+            | Message::MoreSymbols { .. }
             | Message::Symbols { .. }
             | Message::Piece { .. }
             | Message::NextPiece { .. }
             | Message::Cells { .. }
-            | Message::More { .. }
+            | Message::NextSlice { .. }
             | Message::Slice { .. }
             | Message::Trace { .. }
             | Message::Traced { .. } => Lane::Bulk,
@@ -309,17 +317,17 @@ impl Message {
             Message::Compare { .. } => "compare",
             Message::Same { .. } => "same",
             Message::Report(_) => "report",
-            Message::Tell => "tell",
+            Message::WantClock => "want-clock",
             Message::Want { .. } => "want",
             Message::Chunk { .. } => "chunk",
             Message::Open { .. } => "open",
-            Message::Promise { .. } => "promise",
-            Message::Further { .. } => "further",
+            Message::Context { .. } => "context",
+            Message::MoreSymbols { .. } => "more-symbols",
             Message::Symbols { .. } => "symbols",
             Message::Piece { .. } => "piece",
             Message::NextPiece { .. } => "next-piece",
             Message::Cells { .. } => "cells",
-            Message::More { .. } => "more",
+            Message::NextSlice { .. } => "next-slice",
             Message::Slice { .. } => "slice",
             Message::Trace { .. } => "trace",
             Message::Traced { .. } => "traced",
@@ -364,17 +372,17 @@ pub(crate) fn parts(clock: &Clock, replicas: &[ReplicaId], bytes_max: usize) -> 
     let empty = Clock::default();
     let all = clock.only(replicas.iter().copied());
     let mut groups: Vec<Vec<ReplicaId>> = vec![Vec::new()];
-    let mut room = bytes_max.min(CLOCK_PART_BYTES_MAX);
+    let mut remaining = bytes_max.min(CLOCK_PART_BYTES_MAX);
     for (replica, _) in all.minus(&empty) {
         let group = groups.last_mut().expect("there is a group, because one was there at the start");
         let cost = if group.last() == Some(&replica) { RUN_BYTES } else { REPLICA_BYTES };
-        if cost <= room || group.last() == Some(&replica) {
-            room = room.saturating_sub(cost);
+        if cost <= remaining || group.last() == Some(&replica) {
+            remaining = remaining.saturating_sub(cost);
             if group.last() != Some(&replica) {
                 group.push(replica);
             }
         } else {
-            room = bytes_max.min(CLOCK_PART_BYTES_MAX) - REPLICA_BYTES;
+            remaining = bytes_max.min(CLOCK_PART_BYTES_MAX) - REPLICA_BYTES;
             groups.push(vec![replica]);
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::Summary;
 use crate::message::parts;
-use crate::peer_clock::note;
+use crate::peer_clock::merge_bounded;
 use crate::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
 use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};
@@ -11,7 +11,7 @@ use chinwag_crdt::{Clock, Dot, Replica};
 use std::time::Duration;
 
 /// Minimum time between two full reports to a peer. A correct peer never needs two in a row.
-const TELL_SPACING: Duration = Duration::from_millis(100);
+const FULL_REPORT_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
@@ -20,24 +20,24 @@ pub(crate) struct Peer {
     /// A clock of what it holds durably: never more than it holds, often slightly less.
     known: Clock,
     /// Our commit at which it was known to hold our whole state.
-    whole_at: Option<u64>,
+    covered_all_at: Option<u64>,
     /// Our clock when it last held exactly our state. `known` may lack parts of it, if its summary arrived before the entries.
-    in_step_at: Clock,
+    in_sync_at: Clock,
     /// Whether its state differed from ours when the clocks were last equal.
     has_other_state: bool,
     /// The digest of its last complete report, which its next changes refer to.
     reported: Option<Digest>,
     /// Whether a part of its clock exceeded the limits since then.
-    is_cut: bool,
-    told: Told,
+    is_truncated: bool,
+    last_report: LastReport,
     /// When it last requested our whole clock.
-    asked_all: Option<Moment>,
+    full_report_requested: Option<Moment>,
     /// Its latest summary.
     summary: Option<Summary>,
     /// The newest process life of which it has pushed entries.
-    life: Option<Generation>,
+    generation: Option<Generation>,
     /// Whether it was reported as behind, and hasn't been in sync since.
-    behind_told: bool,
+    behind_emitted: bool,
     /// Since when its clock equals ours and its state differs, because one of them is unsettled.
     differs_since: Option<Moment>,
     /// Our state digest when it was reported as corrupt.
@@ -48,7 +48,7 @@ pub(crate) struct Peer {
 
 /// What our last report to a peer contained.
 #[derive(Debug, Default)]
-enum Told {
+enum LastReport {
     #[default]
     Nothing,
     /// Our clock up to this replica, because all of it exceeds a report.
@@ -113,30 +113,30 @@ impl Peer {
 
     /// Whether its whole clock is known from this connection, by a report or by a comparison of digests.
     pub(crate) fn is_clock_known(&self) -> bool {
-        self.reported.is_some() || self.whole_at.is_some() || !self.in_step_at.is_empty()
+        self.reported.is_some() || self.covered_all_at.is_some() || !self.in_sync_at.is_empty()
     }
 
-    pub(crate) fn in_step_at(&self) -> &Clock {
-        &self.in_step_at
+    pub(crate) fn in_sync_at(&self) -> &Clock {
+        &self.in_sync_at
     }
 
     pub(crate) fn has_other_state(&self) -> bool {
         self.has_other_state
     }
 
-    pub(crate) fn is_cut(&self) -> bool {
-        self.is_cut
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
-    pub(crate) fn life(&self) -> Option<Generation> {
-        self.life
+    pub(crate) fn generation(&self) -> Option<Generation> {
+        self.generation
     }
 
     /// Whether a pushed entry belongs to the peer's newest process life. The process may have been replaced unnoticed,
     /// but never by an earlier one.
-    pub(crate) fn is_of_newest_life(&mut self, dot: Dot) -> bool {
-        self.life = self.life.max(Some(dot.replica.generation));
-        self.life == Some(dot.replica.generation)
+    pub(crate) fn is_of_newest_generation(&mut self, dot: Dot) -> bool {
+        self.generation = self.generation.max(Some(dot.replica.generation));
+        self.generation == Some(dot.replica.generation)
     }
 }
 
@@ -144,12 +144,12 @@ impl Peer {
 impl Peer {
     /// It covers `clock`, as part of a report. `ours` is our clock.
     pub(crate) fn reports(&mut self, clock: &Clock, ours: &Clock) {
-        self.is_cut |= !note(&mut self.known, clock, ours);
+        self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
     }
 
     /// It covers `clock`, as acknowledged or promised.
     pub(crate) fn acknowledges(&mut self, clock: &Clock, ours: &Clock) {
-        note(&mut self.known, clock, ours);
+        merge_bounded(&mut self.known, clock, ours);
     }
 
     /// The last part of a report has arrived: its clock with this digest, or the changes `since` an earlier one. Returns
@@ -157,8 +157,8 @@ impl Peer {
     pub(crate) fn completes_report(&mut self, since: Option<Digest>, digest: Digest) -> bool {
         let fits = since.is_none() || since == self.reported;
         // If a part exceeded the limit, the next change won't fit, and the whole clock is sent again.
-        let is_whole = !std::mem::take(&mut self.is_cut);
-        self.reported = (fits && is_whole).then_some(digest);
+        let is_complete = !std::mem::take(&mut self.is_truncated);
+        self.reported = (fits && is_complete).then_some(digest);
         fits
     }
 
@@ -166,32 +166,32 @@ impl Peer {
     pub(crate) fn equals(&mut self, clock: &Clock, version: Version) {
         self.known.merge(clock);
         self.reported = Some(version.digest);
-        self.told = Told::Whole(version);
+        self.last_report = LastReport::Whole(version);
     }
 
     /// It covers `clock`, our clock of this version.
     pub(crate) fn covers_all(&mut self, clock: &Clock, version: Version) {
-        if self.whole_at != Some(version.commit) {
-            self.whole_at = Some(version.commit);
+        if self.covered_all_at != Some(version.commit) {
+            self.covered_all_at = Some(version.commit);
             self.known = clock.clone();
         }
     }
 
     /// Drops its clock, because it was false.
     pub(crate) fn forget_clock(&mut self) {
-        (self.known, self.whole_at, self.reported) = (Clock::default(), None, None);
-        self.in_step_at = Clock::default();
+        (self.known, self.covered_all_at, self.reported) = (Clock::default(), None, None);
+        self.in_sync_at = Clock::default();
     }
 
     /// It holds exactly our state, which has this clock.
-    pub(crate) fn note_in_step(&mut self, ours: &Clock) {
-        (self.in_step_at, self.has_other_state) = (ours.clone(), false);
+    pub(crate) fn note_in_sync(&mut self, ours: &Clock) {
+        (self.in_sync_at, self.has_other_state) = (ours.clone(), false);
     }
 
     /// The number of our writes that it isn't known to hold, if it wasn't reported as behind before.
-    pub(crate) fn turns_behind(&mut self, ours: &Clock) -> Option<u64> {
+    pub(crate) fn newly_behind(&mut self, ours: &Clock) -> Option<u64> {
         let ops = ours.count_minus(&self.known);
-        let was_behind = std::mem::replace(&mut self.behind_told, ops > 0);
+        let was_behind = std::mem::replace(&mut self.behind_emitted, ops > 0);
         (ops > 0 && !was_behind).then_some(ops)
     }
 
@@ -204,7 +204,7 @@ impl Peer {
 
     /// The same, if it covers all entries up to `after`.
     pub(crate) fn covers_log_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
-        if self.whole_at == Some(now.commit) {
+        if self.covered_all_at == Some(now.commit) {
             return replica.position();
         }
         let unknown = replica.logged_after(after).find(|(_, dot)| !self.covers(*dot));
@@ -220,7 +220,7 @@ impl Peer {
         theirs: Summary,
         ours: Summary,
         now: Moment,
-        rest: Duration,
+        settle_timeout: Duration,
     ) -> Comparison {
         if self.summary.is_some_and(|newest| newest.number >= theirs.number) {
             return Comparison::Outdated;
@@ -229,7 +229,7 @@ impl Peer {
         if theirs.clock != ours.clock {
             return Comparison::OtherClock;
         }
-        self.behind_told = false;
+        self.behind_emitted = false;
         self.has_other_state = theirs.state != ours.state;
         if theirs.state == ours.state {
             self.differs_since = None;
@@ -238,7 +238,7 @@ impl Peer {
         if ours.unsettled || theirs.unsettled {
             // An unsettled state may contain more than its clock covers. That ends by itself, unless the peer that sent
             // the cells is gone.
-            let is_lasting = *self.differs_since.get_or_insert(now) + rest <= now;
+            let is_lasting = *self.differs_since.get_or_insert(now) + settle_timeout <= now;
             return Comparison::Unsettled { is_lasting };
         }
         // It is unknown which side is right, and joining cells would remove on both sides what one has lost. So this is
@@ -259,38 +259,39 @@ impl Peer {
     /// continues with the replicas that follow those of the last one, cyclically. Returns the digest that the changes refer
     /// to, and the parts.
     pub(crate) fn next_report(&mut self, clock: &Clock, versions: &Versions) -> (Option<Digest>, Vec<Clock>) {
-        let (since, replicas): (_, Vec<ReplicaId>) = match self.told {
-            Told::Whole(version) => (Some(version.digest), versions.changed_since(version).collect()),
-            Told::Nothing => (None, clock.replicas().collect()),
-            Told::UpTo(last) => (None, clock.replicas().filter(|replica| *replica > last).collect()),
+        let (since, replicas): (_, Vec<ReplicaId>) = match self.last_report {
+            LastReport::Whole(version) => (Some(version.digest), versions.changed_since(version).collect()),
+            LastReport::Nothing => (None, clock.replicas().collect()),
+            LastReport::UpTo(last) => (None, clock.replicas().filter(|replica| *replica > last).collect()),
         };
         let mut parts = parts(clock, &replicas, CLOCK_PART_BYTES_MAX);
-        let is_cut = parts.len() > REPORT_PARTS_MAX;
+        let is_truncated = parts.len() > REPORT_PARTS_MAX;
         parts.truncate(REPORT_PARTS_MAX);
-        self.told = match parts.last().and_then(|part| part.replicas().last()).filter(|_| is_cut) {
-            Some(last) => Told::UpTo(last),
+        self.last_report = match parts.last().and_then(|part| part.replicas().last()).filter(|_| is_truncated)
+        {
+            Some(last) => LastReport::UpTo(last),
             // Earlier parts may have changed since they were sent.
-            None if matches!(self.told, Told::UpTo(_)) => Told::Nothing,
-            None => Told::Whole(versions.now()),
+            None if matches!(self.last_report, LastReport::UpTo(_)) => LastReport::Nothing,
+            None => LastReport::Whole(versions.now()),
         };
         // A partial clock is valid by itself and relative to nothing.
-        (since.filter(|_| !is_cut), parts)
+        (since.filter(|_| !is_truncated), parts)
     }
 
     /// It lacks the clock that our last report refers to. Returns whether a new report may be sent yet.
-    pub(crate) fn asks_for_all(&mut self, now: Moment) -> bool {
-        let is_due = self.asked_all.is_none_or(|at| at + TELL_SPACING <= now);
+    pub(crate) fn requests_full_report(&mut self, now: Moment) -> bool {
+        let is_due = self.full_report_requested.is_none_or(|at| at + FULL_REPORT_SPACING <= now);
         if is_due {
-            self.asked_all = Some(now);
-            self.told = Told::Nothing;
+            self.full_report_requested = Some(now);
+            self.last_report = LastReport::Nothing;
         }
         is_due
     }
 
     /// It is unknown whether our last report arrived, so the next one contains the whole clock.
     pub(crate) fn may_lack_report(&mut self) {
-        if let Told::Whole(_) = self.told {
-            self.told = Told::Nothing;
+        if let LastReport::Whole(_) = self.last_report {
+            self.last_report = LastReport::Nothing;
         }
     }
 }
@@ -305,7 +306,7 @@ pub struct PeerView {
     /// Number of entries that we hold and it isn't known to hold; `None` before its first report.
     pub behind: Option<u64>,
     /// Whether it is known to hold exactly our state.
-    pub in_step: bool,
+    pub in_sync: bool,
     /// When the last exchange with it completed.
-    pub met: Option<Moment>,
+    pub last_exchange: Option<Moment>,
 }

@@ -9,41 +9,41 @@
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX, PEER_CLOCK_GAPS_MAX};
 use chinwag_crdt::Clock;
 
-/// Adds a peer's reported clock `told` to `known`, up to the limits. Returns whether all of it fits.
+/// Adds a peer's reported clock `reported` to `known`, up to the limits. Returns whether all of it fits.
 ///
 /// Besides the replicas in `ours` there is room for [`CLOCK_REPLICAS_MAX`] replicas and [`PEER_CLOCK_GAPS_MAX`] gaps, and
 /// for [`CLOCK_GAPS_MAX`] gaps per replica.
-pub(crate) fn note(known: &mut Clock, told: &Clock, ours: &Clock) -> bool {
-    let is_strange = |clock: &Clock, replica| clock.last(replica) == 0 && ours.last(replica) == 0;
-    let mut is_whole = true;
+pub(crate) fn merge_bounded(known: &mut Clock, reported: &Clock, ours: &Clock) -> bool {
+    let is_unknown = |clock: &Clock, replica| clock.last(replica) == 0 && ours.last(replica) == 0;
+    let mut is_complete = true;
     // Counted only when needed, because acknowledgements are frequent.
-    let mut room = None;
+    let mut remaining = None;
     let mut gaps = None;
     let mut taken = Vec::new();
-    for replica in told.replicas() {
-        if is_strange(known, replica) {
-            let strange = || known.replicas().filter(|replica| ours.last(*replica) == 0).count();
-            let room = room.get_or_insert_with(|| CLOCK_REPLICAS_MAX.saturating_sub(strange()));
-            if *room == 0 {
-                is_whole = false;
+    for replica in reported.replicas() {
+        if is_unknown(known, replica) {
+            let unknown = || known.replicas().filter(|replica| ours.last(*replica) == 0).count();
+            let remaining = remaining.get_or_insert_with(|| CLOCK_REPLICAS_MAX.saturating_sub(unknown()));
+            if *remaining == 0 {
+                is_complete = false;
                 continue;
             }
-            *room -= 1;
+            *remaining -= 1;
         }
         taken.push(replica);
     }
-    known.expect(&taken);
+    known.reserve(&taken);
     for replica in taken {
-        if told.gaps_of(replica) == 0 {
-            known.merge_replica(told, replica, CLOCK_GAPS_MAX);
+        if reported.gaps_of(replica) == 0 {
+            known.merge_replica(reported, replica, CLOCK_GAPS_MAX);
             continue;
         }
         let free =
             gaps.get_or_insert_with(|| (ours.gaps() + PEER_CLOCK_GAPS_MAX).saturating_sub(known.gaps()));
         let before = known.gaps_of(replica);
-        is_whole &= known.merge_replica(told, replica, CLOCK_GAPS_MAX.min(before + *free));
+        is_complete &= known.merge_replica(reported, replica, CLOCK_GAPS_MAX.min(before + *free));
         *free = (*free + before).saturating_sub(known.gaps_of(replica));
     }
-    known.settle();
-    is_whole
+    known.drop_empty();
+    is_complete
 }

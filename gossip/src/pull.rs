@@ -5,7 +5,7 @@
 //! requested once the previous one is durable, which limits the data in flight; entries requested from one peer aren't
 //! requested from another.
 
-use crate::backoff::Held;
+use crate::backoff::Backoff;
 use crate::context::Context;
 use crate::message::frames;
 use crate::peer::Peer;
@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a refused dot isn't requested again.
-const REFUSED_FOR: Duration = Duration::from_secs(60);
+const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The same, for a dot refused only because it needs entries that haven't arrived, or counters that this node skips first.
-const EARLY_FOR: Duration = Duration::from_secs(1);
+const EARLY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// All open requests, and what needn't be requested.
 #[derive(Debug)]
@@ -31,14 +31,14 @@ pub(crate) struct Pull {
     /// Peers whose clock may cover entries that we lack.
     ahead: BTreeSet<NodeId>,
     /// Peers whose entries that we lack are all in flight, so that they need not be asked. Cleared when a request fails.
-    spent: BTreeSet<NodeId>,
+    exhausted: BTreeSet<NodeId>,
     open: BTreeMap<NodeId, BTreeMap<u32, Chunk>>,
     next_chunk: u32,
     /// Since when a peer's log is known to lack entries that we need: whole cells are left.
     cut: BTreeMap<NodeId, Moment>,
-    refused: Held,
+    refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
-    early: Held,
+    early: Backoff,
     paused_until: Option<Moment>,
     /// Whether something has happened since the last [`Pull::plan`] that may allow another request.
     is_due: bool,
@@ -71,7 +71,7 @@ pub(crate) enum Answer {
     Ignored,
     Entries(Fetched),
     /// Nothing, though the peer claims to hold the entries.
-    Barren,
+    Undelivered,
 }
 
 /// Bundles with requested entries that aren't here.
@@ -88,14 +88,14 @@ fn dots(spans: &Spans) -> impl Iterator<Item = Dot> + '_ {
 
 impl Pull {
     pub(crate) fn new() -> Self {
-        let (ahead, spent, open, cut, refused, early, paused_until) = Default::default();
-        Pull { ahead, spent, open, next_chunk: 1, cut, refused, early, paused_until, is_due: false }
+        let (ahead, exhausted, open, cut, refused, early, paused_until) = Default::default();
+        Pull { ahead, exhausted, open, next_chunk: 1, cut, refused, early, paused_until, is_due: false }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let config = cx.config();
         let ends = self.open.values().flat_map(BTreeMap::values).filter_map(|chunk| match chunk.state {
-            ChunkState::Asked => Some(chunk.at + config.chunk_patience),
+            ChunkState::Asked => Some(chunk.at + config.chunk_retry_timeout),
             ChunkState::Late => Some(chunk.at + config.exchange_timeout),
             ChunkState::Arrived => None,
         });
@@ -146,12 +146,12 @@ impl Pull {
 
     /// A peer is known to hold more than before. New entries usually arrive by themselves, so it isn't asked yet.
     pub(crate) fn learned(&mut self, peer: NodeId) {
-        self.spent.remove(&peer);
+        self.exhausted.remove(&peer);
     }
 
     /// Entries may be needed, or may be had, that weren't before.
     pub(crate) fn reconsider(&mut self) {
-        self.spent.clear();
+        self.exhausted.clear();
         self.is_due = true;
     }
 
@@ -179,10 +179,11 @@ impl Pull {
     pub(crate) fn refused(&mut self, dot: Dot, why: &chinwag_crdt::Refusal, now: Moment) {
         match why {
             chinwag_crdt::Refusal::Busy => {}
-            chinwag_crdt::Refusal::TooManyDoomed { .. } | chinwag_crdt::Refusal::FromOurFuture { .. } => {
-                self.early.note(dot, now, EARLY_FOR);
+            chinwag_crdt::Refusal::TooManyPendingRemovals { .. }
+            | chinwag_crdt::Refusal::FromOurFuture { .. } => {
+                self.early.insert(dot, now, EARLY_BACKOFF);
             }
-            _ => self.refused.note(dot, now, REFUSED_FOR),
+            _ => self.refused.insert(dot, now, REFUSED_BACKOFF),
         }
         self.reconsider();
     }
@@ -190,7 +191,7 @@ impl Pull {
     /// The disk has refused entries.
     pub(crate) fn pause(&mut self, now: Moment) {
         self.reconsider();
-        self.paused_until = Some(now + AFTER_FAILURE);
+        self.paused_until = Some(now + RETRY_DELAY);
     }
 
     pub(crate) fn is_paused(&mut self, now: Moment) -> bool {
@@ -204,7 +205,7 @@ impl Pull {
     }
 
     /// A transfer of whole cells has ended: all peers may have entries that we lack.
-    pub(crate) fn begin_anew(&mut self, state: &State) {
+    pub(crate) fn reset(&mut self, state: &State) {
         self.reconsider();
         self.cut.clear();
         let known = state.peers().iter().filter(|(_, peer)| !peer.known().is_empty());
@@ -221,10 +222,11 @@ impl Pull {
             return;
         }
         if self.refused.expire(cx.now()) | self.early.expire(cx.now()) {
-            self.spent.clear();
+            self.exhausted.clear();
         }
-        let is_worth_asking =
-            |id: &NodeId| !self.spent.contains(id) && !self.cut.contains_key(id) && !state.is_resting(*id);
+        let is_worth_asking = |id: &NodeId| {
+            !self.exhausted.contains(id) && !self.cut.contains_key(id) && !state.is_backed_off(*id)
+        };
         let mut ahead: Vec<NodeId> = self.ahead.iter().copied().filter(is_worth_asking).collect();
         if ahead.is_empty() {
             return;
@@ -235,17 +237,17 @@ impl Pull {
         for from in ahead {
             while self.open.get(&from).is_none_or(|chunks| chunks.len() < CHUNKS_PER_PEER_MAX) {
                 let under_way = queued + asked.dots().unwrap_or(0) as usize;
-                let room = PULL_ENTRIES_MAX.saturating_sub(under_way).min(CHUNK_ENTRIES_MAX);
-                if room == 0 {
+                let remaining = PULL_ENTRIES_MAX.saturating_sub(under_way).min(CHUNK_ENTRIES_MAX);
+                if remaining == 0 {
                     self.is_due = true;
                     return;
                 }
-                let spans = self.lacking_of(from, state, &[&asked, pending], room);
+                let spans = self.lacking_of(from, state, &[&asked, pending], remaining);
                 if spans.is_empty() {
                     // If nothing is missing at all, this peer needn't be checked again; if requests are open, not
                     // before one of them fails.
                     if self.lacks_something_of(from, state) {
-                        self.spent.insert(from);
+                        self.exhausted.insert(from);
                     }
                     break;
                 }
@@ -282,7 +284,8 @@ impl Pull {
         if self.is_paused(cx.now()) || is_much(&self.asked()) {
             return;
         }
-        let spans = self.lacking_of(from, state, &[&self.asked_for_good(), pending], CHUNK_ENTRIES_MAX);
+        let spans =
+            self.lacking_of(from, state, &[&self.requested_exclusively(), pending], CHUNK_ENTRIES_MAX);
         if !spans.is_empty() && !is_much(&spans) {
             self.request(cx, from, spans, true);
         }
@@ -298,7 +301,7 @@ impl Pull {
 
     /// The same, without entries requested because they didn't arrive along the tree, unless the limit of parallel
     /// requests is reached. Those may be requested from another peer too, since a frame or a peer was already lost.
-    fn asked_for_good(&self) -> Spans {
+    fn requested_exclusively(&self) -> Spans {
         let (mut asked, mut times) = (Spans::default(), BTreeMap::<Dot, usize>::new());
         let chunks = self.open.values().flat_map(BTreeMap::values);
         for chunk in chunks.filter(|chunk| chunk.state == ChunkState::Asked) {
@@ -313,13 +316,13 @@ impl Pull {
         asked
     }
 
-    /// Up to `max` dots that the peer covers and that are neither here nor in `besides`, nor requested from it.
-    fn lacking_of(&self, id: NodeId, state: &State, besides: &[&Spans], max: usize) -> Spans {
+    /// Up to `max` dots that the peer covers and that are neither here nor in `excluded`, nor requested from it.
+    fn lacking_of(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
         let Some(peer) = state.peers().get(&id) else { return Spans::default() };
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
         let owed = chunks.filter(|chunk| chunk.state != ChunkState::Arrived).map(|chunk| &chunk.spans);
-        let besides = besides.iter().copied().chain([self.refused.dots(), self.early.dots()]).chain(owed);
-        state.lacking(id, peer.known(), &besides.collect::<Vec<_>>(), max)
+        let excluded = excluded.iter().copied().chain([self.refused.dots(), self.early.dots()]).chain(owed);
+        state.lacking(id, peer.known(), &excluded.collect::<Vec<_>>(), max)
     }
 
     /// Whether the peer covers anything that isn't durable here, except refused entries.
@@ -348,18 +351,19 @@ impl Pull {
 
     /// A peer that covers entries which no log has any more, so that whole cells are needed. Entries from a log are
     /// cheaper, as long as one may have them. But a peer that writes constantly is always ahead.
-    pub(crate) fn beyond_logs(&mut self, cx: &Context, state: &State, pending: &Spans) -> Option<NodeId> {
+    pub(crate) fn transfer_source(&mut self, cx: &Context, state: &State, pending: &Spans) -> Option<NodeId> {
         if self.cut.is_empty() {
             return None;
         }
-        let able = state.able_peers().into_iter().filter_map(|(id, _)| Some((id, *self.cut.get(&id)?)));
-        let able: Vec<(NodeId, Moment)> = able.collect();
-        let is_overdue = able.iter().any(|(_, since)| *since + cx.config().round <= cx.now());
-        let has_log = |id: &NodeId| !self.cut.contains_key(id) && !state.is_resting(*id);
+        let sources =
+            state.transfer_sources().into_iter().filter_map(|(id, _)| Some((id, *self.cut.get(&id)?)));
+        let sources: Vec<(NodeId, Moment)> = sources.collect();
+        let is_overdue = sources.iter().any(|(_, since)| *since + cx.config().round <= cx.now());
+        let has_log = |id: &NodeId| !self.cut.contains_key(id) && !state.is_backed_off(*id);
         if !is_overdue && (self.is_busy() || self.ahead.iter().any(has_log)) {
             return None;
         }
-        able.into_iter().map(|(id, _)| id).find(|id| {
+        sources.into_iter().map(|(id, _)| id).find(|id| {
             let lacks = |peer: &Peer| self.lacks(*id, peer.known(), state, pending);
             let is_left = state.peers().get(id).is_some_and(lacks);
             self.lacks_something_of(*id, state) && is_left
@@ -399,7 +403,7 @@ impl Pull {
                 break;
             }
             given.extend(bundle.dots());
-            if bundle.dots().all(|dot| state.replica().clock().covers(dot) || state.is_promised(dot)) {
+            if bundle.dots().all(|dot| state.replica().clock().covers(dot) || state.is_in_transfer(dot)) {
                 cx.report_fork(state, &bundle);
                 continue;
             }
@@ -419,17 +423,17 @@ impl Pull {
             self.remove(from, number);
             self.cut.insert(from, cx.now());
         } else {
-            return Answer::Barren;
+            return Answer::Undelivered;
         }
         if !omitted.is_empty() {
-            self.spent.clear();
-            self.expect_with_others(omitted);
+            self.exhausted.clear();
+            self.move_to_adjacent_chunks(omitted);
         }
         Answer::Entries(Fetched { bundles: taken, is_graft })
     }
 
     /// Entries that an answer omits may be in a bundle whose first entry was requested with another chunk, which brings them.
-    fn expect_with_others(&mut self, omitted: Vec<Dot>) {
+    fn move_to_adjacent_chunks(&mut self, omitted: Vec<Dot>) {
         for dot in omitted {
             let is_next = |chunk: &&mut Chunk| {
                 let before = dot.counter.checked_sub(1).map(|counter| Dot::new(dot.replica, counter));
@@ -471,9 +475,9 @@ impl Pull {
         let mut over = Vec::new();
         for (id, chunks) in &mut self.open {
             for chunk in chunks.values_mut() {
-                if chunk.state == ChunkState::Asked && chunk.at + config.chunk_patience <= now {
+                if chunk.state == ChunkState::Asked && chunk.at + config.chunk_retry_timeout <= now {
                     chunk.state = ChunkState::Late;
-                    self.spent.clear();
+                    self.exhausted.clear();
                 }
                 if chunk.state == ChunkState::Late && chunk.at + config.exchange_timeout <= now {
                     over.push(*id);

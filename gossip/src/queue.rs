@@ -60,7 +60,7 @@ impl Queue {
 
     /// Queues a write, unless the queue is full.
     pub(crate) fn push_write(&mut self, write: Write) -> Result<(), Write> {
-        if !self.has_room(write.ops.len(), ops_bytes(&write.ops)) {
+        if !self.has_capacity(write.ops.len(), ops_bytes(&write.ops)) {
             return Err(write);
         }
         self.grow(write.ops.len(), ops_bytes(&write.ops));
@@ -71,7 +71,7 @@ impl Queue {
     /// Queues a received bundle, unless the queue is full.
     pub(crate) fn push_received(&mut self, received: Received) -> bool {
         let (entries, bytes) = (received.bundle.entries().len(), received.bundle.weight());
-        let fits = self.has_room(entries, bytes);
+        let fits = self.has_capacity(entries, bytes);
         if fits {
             self.grow(entries, bytes);
             self.received.push_back(received);
@@ -104,7 +104,7 @@ impl Queue {
         true
     }
 
-    fn has_room(&self, entries: usize, bytes: usize) -> bool {
+    fn has_capacity(&self, entries: usize, bytes: usize) -> bool {
         self.entries + entries <= STAGED_ENTRIES_MAX && self.bytes + bytes <= STAGED_BYTES_MAX
     }
 
@@ -143,7 +143,7 @@ fn ops_bytes(ops: &[Op]) -> usize {
 /// one ends, and the clients answered then miss it by a round trip and wait for the whole commit. (Compare
 /// `binlog_group_commit_sync_delay` in MySQL and `commit_delay` in PostgreSQL.)
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Gathering {
+pub(crate) struct CommitDelay {
     /// Number of expected writes: the clients just answered, plus those already queued.
     pub(crate) writes: usize,
     /// When the batch starts at the latest.
@@ -158,7 +158,7 @@ pub(crate) type StagedWrite = (Vec<Dot>, Vec<Outcome>);
 pub(crate) struct Batch {
     pub(crate) id: BatchId,
     /// When it was passed to the disk.
-    pub(crate) given: Moment,
+    pub(crate) submitted: Moment,
     /// Its writes.
     pub(crate) writes: Vec<(Write, StagedWrite)>,
     /// Requests cancelled after staging: the write stands, without an answer.
@@ -172,8 +172,8 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    pub(crate) fn new(id: BatchId, given: Moment) -> Self {
+    pub(crate) fn new(id: BatchId, submitted: Moment) -> Self {
         let (writes, cancelled, bundles, paths, transferred) = Default::default();
-        Batch { id, given, writes, cancelled, bundles, paths, transferred }
+        Batch { id, submitted, writes, cancelled, bundles, paths, transferred }
     }
 }

@@ -21,9 +21,9 @@ pub(crate) struct State {
     peers: BTreeMap<NodeId, Peer>,
     acknowledged: Acknowledged,
     /// Peers that aren't asked for anything until then, because they didn't deliver.
-    rests: BTreeMap<NodeId, Moment>,
-    /// Nodes of which something new is known since the last [`State::take_news`].
-    news: BTreeSet<NodeId>,
+    backoffs: BTreeMap<NodeId, Moment>,
+    /// Nodes of which something new is known since the last [`State::take_updated`].
+    updated: BTreeSet<NodeId>,
     /// The highest of our own counters that others have removed or covered.
     claimed: u64,
 }
@@ -31,13 +31,13 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn new(replica: Replica, acknowledged: Acknowledged) -> Self {
         let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
-        let (peers, rests, news) = Default::default();
-        State { replica, versions, members, peers, acknowledged, rests, news, claimed: 0 }
+        let (peers, backoffs, updated) = Default::default();
+        State { replica, versions, members, peers, acknowledged, backoffs, updated, claimed: 0 }
     }
 
     /// Nodes that are known to hold more than before, or whose connection, membership or summary has changed.
-    pub(crate) fn take_news(&mut self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut self.news)
+    pub(crate) fn take_updated(&mut self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.updated)
     }
 
     pub(crate) fn replica(&self) -> &Replica {
@@ -56,19 +56,19 @@ impl State {
     pub(crate) fn commit(&mut self, bundles: &[Arc<Bundle>]) -> Vec<Change> {
         let changes = self.replica.commit();
         if !bundles.is_empty() {
-            self.has_new_version(bundles.iter().map(|bundle| bundle.first().replica));
+            self.bump_version(bundles.iter().map(|bundle| bundle.first().replica));
         }
         changes
     }
 
     /// Our clock has changed for these replicas.
-    pub(crate) fn has_new_version(&mut self, replicas: impl IntoIterator<Item = ReplicaId>) {
+    pub(crate) fn bump_version(&mut self, replicas: impl IntoIterator<Item = ReplicaId>) {
         self.versions.commit(replicas, self.replica.clock_digest());
     }
 
     /// Whether our state may differ from another one with the same clock.
     pub(crate) fn is_unsettled(&self) -> bool {
-        self.replica.is_unsettled() || !self.replica.is_whole()
+        self.replica.is_unsettled() || !self.replica.is_intact()
     }
 
     /// A write of this bundle of which the log has another version.
@@ -91,44 +91,44 @@ impl State {
     }
 
     /// Whether a running transfer of whole cells covers an entry, which is then neither requested nor accepted.
-    pub(crate) fn is_promised(&self, dot: Dot) -> bool {
+    pub(crate) fn is_in_transfer(&self, dot: Dot) -> bool {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
-    /// Up to `max` dots that `theirs`, the clock of `peer`, covers, that are neither here nor in any of `besides`, and that
+    /// Up to `max` dots that `theirs`, the clock of `peer`, covers, that are neither here nor in any of `excluded`, and that
     /// wouldn't be refused.
-    pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, besides: &[&Spans], max: usize) -> Spans {
+    pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
         let mut spans = Spans::default();
-        let mut room = max as u64;
+        let mut remaining = max as u64;
         // Entries covered by a running cell transfer aren't requested.
-        let with_promised = self.replica.session().map(|session| {
+        let with_transfer = self.replica.session().map(|session| {
             let mut clock = self.replica.clock().clone();
             clock.merge(&session.clock);
             clock
         });
-        let ours = with_promised.as_ref().unwrap_or(self.replica.clock());
+        let ours = with_transfer.as_ref().unwrap_or(self.replica.clock());
         for (replica, range) in theirs.minus(ours) {
             if self.accepts(replica.node, peer) != Acceptance::Accepted
-                || !self.replica.has_room_for(Dot::new(replica, *range.start()))
+                || !self.replica.can_accept(Dot::new(replica, *range.start()))
             {
                 continue;
             }
             let mut next = Some(*range.start());
             while let Some(counter) = next.filter(|counter| counter <= range.end()) {
-                if room == 0 {
+                if remaining == 0 {
                     return spans;
                 }
                 // Skip whole runs in flight in one step.
-                let skipped = besides.iter().try_fold(counter, |counter, s| s.skip(replica, counter));
+                let skipped = excluded.iter().try_fold(counter, |counter, s| s.skip(replica, counter));
                 if skipped != Some(counter) {
                     next = skipped;
                     continue;
                 }
-                let last = counter.saturating_add(room - 1).min(*range.end());
-                let in_flight = besides.iter().filter_map(|s| s.next_run(replica, counter));
+                let last = counter.saturating_add(remaining - 1).min(*range.end());
+                let in_flight = excluded.iter().filter_map(|s| s.next_run(replica, counter));
                 let last = in_flight.map(|first| first - 1).fold(last, u64::min);
                 spans.insert_run(replica, counter, last);
-                room -= last - counter + 1;
+                remaining -= last - counter + 1;
                 next = last.checked_add(1);
             }
         }
@@ -157,13 +157,13 @@ impl State {
     }
 
     pub(crate) fn set_member(&mut self, member: Member) {
-        self.news.insert(member.node);
+        self.updated.insert(member.node);
         self.replica.set_present(member.node, member.alive.then_some(member.generation));
         self.members.insert(member);
     }
 
     pub(crate) fn remove_member(&mut self, node: NodeId) {
-        self.news.insert(node);
+        self.updated.insert(node);
         self.members.remove(node);
         self.acknowledged.remove(node);
         self.replica.set_present(node, None);
@@ -210,17 +210,17 @@ impl State {
 
     pub(crate) fn connect(&mut self, id: NodeId, peer: Peer) {
         self.disconnect(id);
-        self.news.insert(id);
+        self.updated.insert(id);
         self.peers.insert(id, peer);
     }
 
     /// Returns whether it was connected.
     pub(crate) fn disconnect(&mut self, id: NodeId) -> bool {
-        self.rests.remove(&id);
-        self.news.insert(id);
+        self.backoffs.remove(&id);
+        self.updated.insert(id);
         let Some(peer) = self.peers.remove(&id) else { return false };
         if self.members.get(id).is_some() {
-            self.acknowledged.keep(id, &peer, self.replica.clock());
+            self.acknowledged.store(id, &peer, self.replica.clock());
         }
         true
     }
@@ -230,44 +230,44 @@ impl State {
     }
 
     /// Leaves a connected peer alone until then.
-    pub(crate) fn rest(&mut self, id: NodeId, until: Moment) {
+    pub(crate) fn back_off(&mut self, id: NodeId, until: Moment) {
         if self.peers.contains_key(&id) {
-            self.rests.insert(id, until);
+            self.backoffs.insert(id, until);
         }
     }
 
-    pub(crate) fn end_rests(&mut self, now: Moment) {
-        self.rests.retain(|_, until| *until > now);
+    pub(crate) fn expire_backoffs(&mut self, now: Moment) {
+        self.backoffs.retain(|_, until| *until > now);
     }
 
-    pub(crate) fn next_end_of_rest(&self) -> Option<Moment> {
-        self.rests.values().min().copied()
+    pub(crate) fn next_backoff_end(&self) -> Option<Moment> {
+        self.backoffs.values().min().copied()
     }
 
-    pub(crate) fn is_resting(&self, id: NodeId) -> bool {
-        self.rests.contains_key(&id)
+    pub(crate) fn is_backed_off(&self, id: NodeId) -> bool {
+        self.backoffs.contains_key(&id)
     }
 
     /// Whether whole cells may be requested from a peer now.
-    pub(crate) fn is_able(&self, id: NodeId) -> bool {
-        self.peers.contains_key(&id) && !self.is_resting(id) && self.may_send_cells(id)
+    pub(crate) fn can_serve_cells(&self, id: NodeId) -> bool {
+        self.peers.contains_key(&id) && !self.is_backed_off(id) && self.may_send_cells(id)
     }
 
     /// Peers from which whole cells may be requested. Those come first that are least likely to leave cells out: admins, and
     /// then peers whose last state another peer has too.
-    pub(crate) fn able_peers(&self) -> Vec<(NodeId, &Peer)> {
+    pub(crate) fn transfer_sources(&self) -> Vec<(NodeId, &Peer)> {
         let state = |peer: &Peer| peer.summary().map(|summary| summary.both());
         let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
         self.peers.values().for_each(|peer| *states.entry(state(peer)).or_default() += 1);
-        let doubt = |(id, peer): &(NodeId, &Peer)| match state(peer) {
+        let distrust = |(id, peer): &(NodeId, &Peer)| match state(peer) {
             _ if self.role_of(*id) == Some(Role::Admin) => 0,
             Some(both) if states[&Some(both)] > 1 => 1,
             _ => 2,
         };
-        let able = self.peers.iter().map(|(id, peer)| (*id, peer));
-        let mut able: Vec<_> = able.filter(|(id, _)| self.is_able(*id)).collect();
-        able.sort_by_key(doubt);
-        able
+        let sources = self.peers.iter().map(|(id, peer)| (*id, peer));
+        let mut sources: Vec<_> = sources.filter(|(id, _)| self.can_serve_cells(*id)).collect();
+        sources.sort_by_key(distrust);
+        sources
     }
 }
 
@@ -280,22 +280,22 @@ impl State {
     }
 
     /// Whether a peer is known to hold exactly our state.
-    pub(crate) fn is_in_step(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_in_sync(&self, peer: &Peer) -> bool {
         let (clock, state) = (self.replica.clock_digest(), self.replica.digest());
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 
     /// Whether a peer is alive and holds exactly our state.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
-        self.is_alive(id) && self.peers.get(&id).is_some_and(|peer| self.is_in_step(peer))
+        self.is_alive(id) && self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
     }
 
     /// Records our clock as a peer's, if it holds exactly our state.
-    pub(crate) fn note_if_in_step(&mut self, id: NodeId) {
-        if self.peers.get(&id).is_some_and(|peer| self.is_in_step(peer))
+    pub(crate) fn note_if_in_sync(&mut self, id: NodeId) {
+        if self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
             && let Some(peer) = self.peers.get_mut(&id)
         {
-            peer.note_in_step(self.replica.clock());
+            peer.note_in_sync(self.replica.clock());
         }
     }
 
@@ -306,7 +306,7 @@ impl State {
     pub(crate) fn acknowledged(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
         self.check_clock(from, clock)?;
         if let Some(peer) = self.peers.get_mut(&from) {
-            self.news.insert(from);
+            self.updated.insert(from);
             peer.acknowledges(clock, self.replica.clock());
         }
         Ok(())
@@ -333,14 +333,14 @@ impl State {
     pub(crate) fn reported(&mut self, from: NodeId, report: &Report) -> Result<bool, Refusal> {
         self.check_clock(from, &report.clock)?;
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
-        self.news.insert(from);
+        self.updated.insert(from);
         peer.reports(&report.clock, self.replica.clock());
         Ok(report.more || peer.completes_report(report.since, report.summary.clock))
     }
 
     /// The number of our writes that a peer isn't known to hold, if it wasn't reported as behind before.
-    pub(crate) fn turns_behind(&mut self, peer: NodeId) -> Option<u64> {
-        self.peers.get_mut(&peer)?.turns_behind(self.replica.clock())
+    pub(crate) fn newly_behind(&mut self, peer: NodeId) -> Option<u64> {
+        self.peers.get_mut(&peer)?.newly_behind(self.replica.clock())
     }
 
     /// Compares a peer's summary with ours.
@@ -349,13 +349,13 @@ impl State {
         from: NodeId,
         theirs: Summary,
         now: Moment,
-        rest: Duration,
+        settle_timeout: Duration,
     ) -> Comparison {
         let ours = self.summary();
         let Some(peer) = self.peers.get_mut(&from) else { return Comparison::Outdated };
-        let comparison = peer.compare(theirs, ours, now, rest);
+        let comparison = peer.compare(theirs, ours, now, settle_timeout);
         if comparison != Comparison::Outdated {
-            self.news.insert(from);
+            self.updated.insert(from);
         }
         if !matches!(comparison, Comparison::Outdated | Comparison::OtherClock) {
             peer.covers_all(self.replica.clock(), self.versions.now());
@@ -366,7 +366,7 @@ impl State {
     /// A peer held exactly our clock of this version, and knows that. Returns whether that is still our clock.
     pub(crate) fn equals(&mut self, id: NodeId, clock: &Clock, version: Version) -> bool {
         if let Some(peer) = self.peers.get_mut(&id) {
-            self.news.insert(id);
+            self.updated.insert(id);
             peer.equals(clock, version);
         }
         version == self.versions.now()
@@ -394,8 +394,8 @@ impl State {
     }
 
     /// What a member had acknowledged at the end of its last connection.
-    pub(crate) fn parted_clock(&self, member: NodeId) -> Option<&Clock> {
-        self.acknowledged.parted(member)
+    pub(crate) fn last_clock(&self, member: NodeId) -> Option<&Clock> {
+        self.acknowledged.last(member)
     }
 
     /// The last acknowledged clock of each other member.
@@ -459,8 +459,8 @@ impl State {
         if !self.replica.has_floors() {
             return;
         }
-        let in_step = self.peers.iter().filter(|(_, peer)| self.is_in_step(peer));
-        let over: BTreeSet<_> = in_step.filter_map(|(id, peer)| Some((*id, peer.life()?))).collect();
+        let in_sync = self.peers.iter().filter(|(_, peer)| self.is_in_sync(peer));
+        let over: BTreeSet<_> = in_sync.filter_map(|(id, peer)| Some((*id, peer.generation()?))).collect();
         let me = self.replica.me();
         self.replica
             .drop_floors(|replica| replica == me || over.contains(&(replica.node, replica.generation)));

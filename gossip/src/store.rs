@@ -6,7 +6,7 @@
 
 use crate::Recovered;
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{Checkpoint, Clock, Part, Row, Stock};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Part, Row};
 use std::collections::BTreeMap;
 
 /// A store in memory, for tests and simulations, and the reference for stores on disk.
@@ -44,7 +44,7 @@ impl MemoryStore {
 
     /// The content, for recovery.
     pub fn read(&self) -> Recovered {
-        let mut cells = Stock::default();
+        let mut cells = CellStoreBuilder::default();
         for (key, parts) in &self.cells {
             cells.put(key.clone(), parts.iter().cloned());
         }

@@ -60,7 +60,7 @@ impl Differences {
         let has_new_cells = cells > self.cells && cells > Some(0);
         (self.checked, self.cells) = (cx.now(), cells);
         self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
-        for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_step(peer)) {
+        for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_sync(peer)) {
             let Some(difference) = self.open.get_mut(&id) else {
                 self.open.insert(id, Difference::new(state, peer));
                 continue;

@@ -32,8 +32,8 @@ impl Summaries {
             return;
         }
         // All members send summaries to all others, so in a larger overlay each sends them less often.
-        let crowd = 1 + peers as u32 / PUSH_PEERS_MAX as u32;
-        let spaced = self.sent.map(|sent| sent + cx.config().summary_spacing * crowd);
+        let factor = 1 + peers as u32 / PUSH_PEERS_MAX as u32;
+        let spaced = self.sent.map(|sent| sent + cx.config().summary_spacing * factor);
         let settled = cx.now() + cx.config().settle;
         self.due = Some(spaced.map_or(settled, |spaced| settled.max(spaced)));
     }

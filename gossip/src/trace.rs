@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// Time-out for answers, which come from memory.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a write arrived at one member, by that member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +29,9 @@ pub struct Arrival {
 
 /// One member's answer about a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Footprint {
+pub enum TraceStatus {
     /// It arrived like this.
-    Came(Arrival),
+    Arrived(Arrival),
     /// The member has applied the write, but has no record of its arrival any more.
     Forgotten,
     /// The member doesn't have the write.
@@ -57,7 +57,7 @@ pub struct Trace {
     /// When it was written, by its writer's clock.
     pub hlc: Hlc,
     /// The answer of each member.
-    pub members: BTreeMap<NodeId, Footprint>,
+    pub members: BTreeMap<NodeId, TraceStatus>,
 }
 
 /// Why a trace failed.
@@ -72,14 +72,14 @@ pub enum TraceError {
 }
 
 #[derive(Debug)]
-struct Step {
+struct Record {
     arrival: Arrival,
     /// Key and time of the write, once known.
     write: Option<(Key, Hlc)>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct OpenTrace {
     request: RequestId,
     trace: Trace,
     until: Moment,
@@ -88,10 +88,10 @@ struct Asked {
 /// Recorded arrivals, and open traces. Nothing else depends on them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
-    steps: BTreeMap<Dot, Step>,
-    /// The dots in `steps`, oldest first.
+    records: BTreeMap<Dot, Record>,
+    /// The dots in `records`, oldest first.
     order: VecDeque<Dot>,
-    asked: BTreeMap<u32, Asked>,
+    open: BTreeMap<u32, OpenTrace>,
     number: u32,
 }
 
@@ -99,18 +99,18 @@ pub(crate) struct Traces {
 impl Traces {
     /// A write has arrived. An earlier record stays, unless that write didn't become durable.
     pub(crate) fn arrived(&mut self, dot: Dot, path: Path, arrived: WallTime) {
-        let step = Step { arrival: Arrival { path, arrived, durable: None }, write: None };
-        match self.steps.get_mut(&dot) {
-            Some(before) if before.arrival.durable.is_none() => *before = step,
+        let record = Record { arrival: Arrival { path, arrived, durable: None }, write: None };
+        match self.records.get_mut(&dot) {
+            Some(before) if before.arrival.durable.is_none() => *before = record,
             Some(_) => {}
             None => {
                 if self.order.len() >= TRACED_WRITES_MAX
                     && let Some(oldest) = self.order.pop_front()
                 {
-                    self.steps.remove(&oldest);
+                    self.records.remove(&oldest);
                 }
                 self.order.push_back(dot);
-                self.steps.insert(dot, step);
+                self.records.insert(dot, record);
             }
         }
     }
@@ -118,21 +118,21 @@ impl Traces {
     /// A write is durable and visible.
     pub(crate) fn applied(&mut self, change: &Change, path: Path, now: WallTime) {
         let (Some(dot), Some(hlc)) = (change.dot, change.hlc) else { return };
-        if !self.steps.contains_key(&dot) {
+        if !self.records.contains_key(&dot) {
             self.arrived(dot, path, now);
         }
-        if let Some(step) = self.steps.get_mut(&dot)
-            && step.arrival.durable.is_none()
+        if let Some(record) = self.records.get_mut(&dot)
+            && record.arrival.durable.is_none()
         {
-            step.arrival.durable = Some(now);
-            step.write = Some((change.key.clone(), hlc));
+            record.arrival.durable = Some(now);
+            record.write = Some((change.key.clone(), hlc));
         }
     }
 
     /// The latest write to a key or to any field of it, by the writers' clocks.
     fn last(&self, key: &Key) -> Option<(Hlc, Dot, &Key)> {
-        let writes = self.steps.iter().filter_map(|(dot, step)| {
-            let (written, hlc) = step.write.as_ref()?;
+        let writes = self.records.iter().filter_map(|(dot, record)| {
+            let (written, hlc) = record.write.as_ref()?;
             let is_meant = written == key || written.has_fields() && written.root() == *key;
             is_meant.then_some((*hlc, *dot, written))
         });
@@ -140,37 +140,37 @@ impl Traces {
     }
 
     fn arrival(&self, dot: Dot) -> Option<Arrival> {
-        self.steps.get(&dot).map(|step| step.arrival)
+        self.records.get(&dot).map(|record| record.arrival)
     }
 }
 
 /// Requests.
 impl Traces {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.asked.values().map(|asked| asked.until).min()
+        self.open.values().map(|open| open.until).min()
     }
 
     /// Starts a trace of the last write to a key. Answered by [`Reply::Traced`].
     pub(crate) fn start(&mut self, cx: &mut Context, state: &State, request: RequestId, key: &Key) {
-        if self.asked.len() >= TRACES_OPEN_MAX {
+        if self.open.len() >= TRACES_OPEN_MAX {
             return cx.reply(request, Reply::Traced(Err(TraceError::Busy)));
         }
         let Some((hlc, dot, key)) = self.last(key).map(|(hlc, dot, key)| (hlc, dot, key.clone())) else {
             return cx.reply(request, Reply::Traced(Err(TraceError::Unknown)));
         };
-        let unconnected = state.members().online().map(|id| (id, Footprint::Unconnected));
+        let unconnected = state.members().online().map(|id| (id, TraceStatus::Unconnected));
         let offline =
-            state.members().offline().map(|id| (id, Footprint::Offline { holds: state.holds(id, dot) }));
-        let mut members: BTreeMap<NodeId, Footprint> = unconnected.chain(offline).collect();
+            state.members().offline().map(|id| (id, TraceStatus::Offline { holds: state.holds(id, dot) }));
+        let mut members: BTreeMap<NodeId, TraceStatus> = unconnected.chain(offline).collect();
         self.number = self.number.wrapping_add(1);
         let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.alive);
         for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
-            members.insert(*peer, Footprint::Silent);
+            members.insert(*peer, TraceStatus::Silent);
             cx.send(*peer, Message::Trace { number: self.number, dot });
         }
-        members.insert(cx.me().node, footprint(state.replica().clock().covers(dot), self.arrival(dot)));
+        members.insert(cx.me().node, status(state.replica().clock().covers(dot), self.arrival(dot)));
         let trace = Trace { key, dot, hlc, members };
-        self.asked.insert(self.number, Asked { request, trace, until: cx.now() + ANSWER_WITHIN });
+        self.open.insert(self.number, OpenTrace { request, trace, until: cx.now() + REPLY_TIMEOUT });
     }
 
     /// Our answer to a peer.
@@ -180,33 +180,33 @@ impl Traces {
 
     /// A peer's answer. Each one may answer once.
     pub(crate) fn on_traced(&mut self, from: NodeId, number: u32, holds: bool, arrival: Option<Arrival>) {
-        let asked = self.asked.get_mut(&number).and_then(|asked| asked.trace.members.get_mut(&from));
-        if let Some(known) = asked.filter(|known| **known == Footprint::Silent) {
-            *known = footprint(holds, arrival);
+        let open = self.open.get_mut(&number).and_then(|open| open.trace.members.get_mut(&from));
+        if let Some(known) = open.filter(|known| **known == TraceStatus::Silent) {
+            *known = status(holds, arrival);
         }
     }
 
     /// Answers clients whose trace is complete or has timed out.
     pub(crate) fn close(&mut self, cx: &mut Context, state: &State) {
         let now = cx.now();
-        let is_done = |asked: &Asked| {
-            let mut silent = asked.trace.members.iter().filter(|(_, known)| **known == Footprint::Silent);
-            asked.until <= now || !silent.any(|(id, _)| state.peers().contains_key(id))
+        let is_done = |open: &OpenTrace| {
+            let mut silent = open.trace.members.iter().filter(|(_, known)| **known == TraceStatus::Silent);
+            open.until <= now || !silent.any(|(id, _)| state.peers().contains_key(id))
         };
-        self.asked.retain(|_, asked| {
-            let is_done = is_done(asked);
+        self.open.retain(|_, open| {
+            let is_done = is_done(open);
             if is_done {
-                cx.reply(asked.request, Reply::Traced(Ok(asked.trace.clone())));
+                cx.reply(open.request, Reply::Traced(Ok(open.trace.clone())));
             }
             !is_done
         });
     }
 }
 
-fn footprint(holds: bool, arrival: Option<Arrival>) -> Footprint {
+fn status(holds: bool, arrival: Option<Arrival>) -> TraceStatus {
     match arrival {
-        Some(arrival) => Footprint::Came(arrival),
-        None if holds => Footprint::Forgotten,
-        None => Footprint::Lacks,
+        Some(arrival) => TraceStatus::Arrived(arrival),
+        None if holds => TraceStatus::Forgotten,
+        None => TraceStatus::Lacks,
     }
 }

@@ -47,7 +47,7 @@ impl Waits {
     }
 
     /// Whether another wait may be opened, given that `queued` more are coming.
-    pub(crate) fn has_room(&self, queued: usize) -> bool {
+    pub(crate) fn has_capacity(&self, queued: usize) -> bool {
         self.open.len() + queued < WAITS_MAX
     }
 

@@ -239,7 +239,7 @@ impl chinwag_world::World for World {
                 }
             }
             Output::Persist { batch, rows, .. } => {
-                if self.cuts_transfers && rows.contains(&Row::Covered) {
+                if self.cuts_transfers && rows.contains(&Row::TransferCompleted) {
                     let peers: Vec<NodeId> = self.grants.keys().copied().filter(|peer| *peer != id).collect();
                     peers.into_iter().for_each(|peer| self.disconnect(id, peer));
                 }

@@ -8,30 +8,30 @@ use chinwag_base::{Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The difference to the previous generation, a base, and islands as in the other encoding.
-type Life = (u64, u64, Vec<(u64, u64)>);
+type WireTrack = (u64, u64, Vec<(u64, u64)>);
 
 /// Rounds down as the other encoding does.
 pub fn serialize<S: Serializer>(clock: &Clock, serializer: S) -> Result<S::Ok, S::Error> {
-    let mut told: Vec<(NodeId, Vec<Life>)> = Vec::new();
+    let mut nodes: Vec<(NodeId, Vec<WireTrack>)> = Vec::new();
     let mut before = 0;
     for (ReplicaId { node, generation }, track) in clock.tracks().take(CLOCK_REPLICAS_MAX) {
-        if told.last().is_none_or(|(last, _)| *last != node) {
-            told.push((node, Vec::new()));
+        if nodes.last().is_none_or(|(last, _)| *last != node) {
+            nodes.push((node, Vec::new()));
             before = 0;
         }
-        let life = (generation.get() - before, track.base(), track.skips(CLOCK_GAPS_MAX));
+        let item = (generation.get() - before, track.base(), track.skips(CLOCK_GAPS_MAX));
         before = generation.get();
-        told.last_mut().expect("a node, because one was put there").1.push(life);
+        nodes.last_mut().expect("a node, because one was put there").1.push(item);
     }
-    told.serialize(serializer)
+    nodes.serialize(serializer)
 }
 
 /// Reads a clock and normalises it.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Clock, D::Error> {
     let mut tracks = Vec::new();
-    for (node, lives) in Vec::<(NodeId, Vec<Life>)>::deserialize(deserializer)? {
+    for (node, generations) in Vec::<(NodeId, Vec<WireTrack>)>::deserialize(deserializer)? {
         let mut before = 0_u64;
-        for (more, base, skips) in lives.into_iter().take(CLOCK_REPLICAS_MAX - tracks.len()) {
+        for (more, base, skips) in generations.into_iter().take(CLOCK_REPLICAS_MAX - tracks.len()) {
             let track = Track::of_skips(base, skips.into_iter().take(CLOCK_GAPS_MAX));
             let (Some(track), Some(generation)) = (track, before.checked_add(more)) else {
                 return Err(de::Error::custom("an island or a generation of a clock is out of range"));

@@ -72,19 +72,17 @@ fn gaps_are_explicit_and_close() {
 fn lives_that_are_over_are_small() {
     assert_eq!(size_of::<(Generation, Track)>(), 24);
     let mut clock = Clock::new();
-    let of = |life: u64| ReplicaId {
-        node: replica_id(1).node,
-        generation: Generation::new((1 << 60) + (life << 42)),
-    };
-    (0..CLOCK_REPLICAS_MAX as u64).for_each(|life| _ = clock.insert(Dot::new(of(life), 1)));
+    let of =
+        |n: u64| ReplicaId { node: replica_id(1).node, generation: Generation::new((1 << 60) + (n << 42)) };
+    (0..CLOCK_REPLICAS_MAX as u64).for_each(|n| _ = clock.insert(Dot::new(of(n), 1)));
     let bytes = encode(Compact(clock.clone())).len();
     assert!((bytes as f64) < 13.0 * CLOCK_REPLICAS_MAX as f64, "{bytes} bytes");
     assert!(
-        clock.is_told_whole() && decode_compact(&encode(Compact(clock.clone()))).as_ref() == Some(&clock)
+        clock.encodes_exactly() && decode_compact(&encode(Compact(clock.clone()))).as_ref() == Some(&clock)
     );
     clock.insert(Dot::new(of(1 << 17), 1));
     assert!(
-        !clock.is_told_whole()
+        !clock.encodes_exactly()
             && decode_compact(&encode(Compact(clock.clone()))).unwrap().len() == CLOCK_REPLICAS_MAX
     );
 }
@@ -201,15 +199,15 @@ proptest! {
 }
 
 /// Twelve replicas: three nodes with four process lives each, one of them with the highest possible generation.
-fn life(n: u8) -> ReplicaId {
+fn nth_replica(n: u8) -> ReplicaId {
     let generations = [1, 2, 1 << 40, u64::MAX];
     let node = NodeId::from_bytes([n / 4 + 1; 32]);
     ReplicaId { node, generation: Generation::new(generations[usize::from(n % 4)]) }
 }
 
-fn clock_of_lives(dots: &[(u8, u64)]) -> Clock {
+fn clock_of_generations(dots: &[(u8, u64)]) -> Clock {
     let mut clock = Clock::new();
-    dots.iter().for_each(|&(r, c)| _ = clock.insert(Dot::new(life(r), c)));
+    dots.iter().for_each(|&(r, c)| _ = clock.insert(Dot::new(nth_replica(r), c)));
     clock
 }
 
@@ -219,10 +217,10 @@ fn is_normal(clock: &Clock) -> bool {
         track.last() > 0 && Track::of_skips(track.base(), track.skips(usize::MAX)).as_ref() == Some(track)
     };
     clock.nodes.is_sorted_by(|(one, _), (next, _)| one < next)
-        && clock.nodes.iter().all(|(_, lives)| {
-            !lives.is_empty()
-                && lives.is_sorted_by(|(one, _), (next, _)| one < next)
-                && lives.iter().all(|(_, track)| is_track(track))
+        && clock.nodes.iter().all(|(_, generations)| {
+            !generations.is_empty()
+                && generations.is_sorted_by(|(one, _), (next, _)| one < next)
+                && generations.iter().all(|(_, track)| is_track(track))
         })
 }
 
@@ -234,7 +232,7 @@ proptest! {
         picks in btree_set(0_u8..12, 0..12),
         gaps_max in 0_usize..4,
     ) {
-        let (clock, other) = (clock_of_lives(&dots), clock_of_lives(&others));
+        let (clock, other) = (clock_of_generations(&dots), clock_of_generations(&others));
         let (here, there) = (all(&clock), all(&other));
         prop_assert!(is_normal(&clock));
         let mut merged = clock.clone();
@@ -244,7 +242,7 @@ proptest! {
         let lacking: BTreeSet<_> = clock.minus(&other).flat_map(|(r, range)| range.map(move |c| (r, c))).collect();
         prop_assert_eq!(lacking, here.difference(&there).copied().collect());
 
-        let picked: BTreeSet<ReplicaId> = picks.iter().map(|&pick| life(pick)).collect();
+        let picked: BTreeSet<ReplicaId> = picks.iter().map(|&pick| nth_replica(pick)).collect();
         let others = clock.replicas().filter(|replica| !picked.contains(replica));
         let (only, rest) = (clock.only(picked.iter().copied()), clock.only(others));
         prop_assert!(is_normal(&only) && is_normal(&rest));
@@ -253,17 +251,17 @@ proptest! {
         prop_assert_eq!(only.digest() + rest.digest(), clock.digest());
 
         // Many replicas at once, and one by one.
-        let (mut expected, mut one_by_one, mut is_whole) = (clock.clone(), clock, true);
-        expected.expect(&picked.iter().copied().collect::<Vec<_>>());
+        let (mut expected, mut one_by_one, mut is_complete) = (clock.clone(), clock, true);
+        expected.reserve(&picked.iter().copied().collect::<Vec<_>>());
         for replica in &picked {
-            is_whole &= expected.merge_replica(&other, *replica, gaps_max);
+            is_complete &= expected.merge_replica(&other, *replica, gaps_max);
             one_by_one.merge_replica(&other, *replica, gaps_max);
         }
-        expected.settle();
-        one_by_one.settle();
+        expected.drop_empty();
+        one_by_one.drop_empty();
         prop_assert!(is_normal(&expected) && expected == one_by_one && expected.digest() == one_by_one.digest());
         let may_be: BTreeSet<_> = here.into_iter().chain(there.into_iter().filter(|(r, _)| picked.contains(r))).collect();
-        prop_assert!(all(&expected).is_subset(&may_be) && (!is_whole || all(&expected) == may_be));
+        prop_assert!(all(&expected).is_subset(&may_be) && (!is_complete || all(&expected) == may_be));
         prop_assert!(picked.iter().all(|r| expected.gaps_of(*r) <= gaps_max || other.last(*r) == 0));
         prop_assert_eq!(decode_compact(&encode(Compact(expected.clone()))), Some(expected.clone()));
         prop_assert_eq!(decode(&encode(&expected)), Some(expected));

@@ -76,7 +76,7 @@ impl Track {
                     self.base = self.base.max(island.remove());
                 }
             }
-            return self.tidy();
+            return self.shrink();
         }
         if let Some((before, its_end)) = self.island_before(start)
             && its_end >= start - 1
@@ -93,17 +93,17 @@ impl Track {
 
     /// Omits everything above the first `gaps_max` gaps. Returns whether nothing was omitted.
     pub(super) fn round_down(&mut self, gaps_max: usize) -> bool {
-        let is_whole = self.gaps() <= gaps_max;
+        let is_complete = self.gaps() <= gaps_max;
         if let Some(islands) = &mut self.islands {
             while islands.len() > gaps_max {
                 islands.pop_last();
             }
         }
-        self.tidy();
-        is_whole
+        self.shrink();
+        is_complete
     }
 
-    fn tidy(&mut self) {
+    fn shrink(&mut self) {
         self.islands.take_if(|islands| islands.is_empty());
     }
 

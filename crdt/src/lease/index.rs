@@ -21,7 +21,7 @@ pub(crate) struct LeaseChange {
 
 /// All leases of a replica, and what decides which of them are over.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Terms {
+pub(crate) struct LeaseIndex {
     /// This replica's clock, in milliseconds since 1970; zero until it is known.
     now: u64,
     uptime: Uptime,
@@ -36,10 +36,10 @@ pub(crate) struct Terms {
     /// Leases whose ttl has elapsed. They are deleted soon, so this is smaller and quicker to search than `ends`.
     elapsed: BTreeSet<Dot>,
     /// Leases that last as long as a process life, with their keys.
-    lives: BTreeMap<Dot, Key>,
+    ephemeral: BTreeMap<Dot, Key>,
     /// Keys whose visible content may differ from what the changes of entries and whole cells have described, each with
     /// its content before entries that may have removed more than their change says.
-    toggled: BTreeMap<Key, Vec<Read>>,
+    visibility_changes: BTreeMap<Key, Vec<Read>>,
 }
 
 /// When a lease is over at this replica.
@@ -60,8 +60,8 @@ impl End {
 /// Wall-clock readings jitter by this much. A clock that went back by no more stands still instead.
 const CLOCK_JITTER_MS: u64 = 1_000;
 
-impl Terms {
-    pub(crate) fn exchange(&mut self, key: &Key, changes: &[LeaseChange]) {
+impl LeaseIndex {
+    pub(crate) fn record(&mut self, key: &Key, changes: &[LeaseChange]) {
         for &LeaseChange { dot, lease, is_added } in changes {
             let was_over = self.is_over(dot, lease);
             match (lease, is_added) {
@@ -69,11 +69,11 @@ impl Terms {
                     self.insert(dot, key.clone(), End { until, arrived: self.uptime, ttl_ms });
                 }
                 (Lease::Until { .. }, false) => self.remove(dot),
-                (Lease::Life, true) => drop(self.lives.insert(dot, key.clone())),
-                (Lease::Life, false) => drop(self.lives.remove(&dot)),
+                (Lease::Ephemeral, true) => drop(self.ephemeral.insert(dot, key.clone())),
+                (Lease::Ephemeral, false) => drop(self.ephemeral.remove(&dot)),
             }
             if was_over || self.is_over(dot, lease) {
-                self.toggle(key);
+                self.note_visibility_change(key);
             }
         }
     }
@@ -98,13 +98,13 @@ impl Terms {
     }
 
     /// Adds the leases of other cells, before any time has passed.
-    pub(crate) fn append(&mut self, other: Terms) {
+    pub(crate) fn append(&mut self, other: LeaseIndex) {
         self.ends.extend(other.ends);
         self.until.extend(other.until);
         self.due.extend(other.due);
         self.elapsed.extend(other.elapsed);
-        self.lives.extend(other.lives);
-        self.toggled.extend(other.toggled);
+        self.ephemeral.extend(other.ephemeral);
+        self.visibility_changes.extend(other.visibility_changes);
     }
 
     /// The wall clock reads `now`.
@@ -113,7 +113,7 @@ impl Terms {
             let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
             for (_, dot) in self.until.range(from..to) {
                 if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
-                    self.toggled.entry(key.clone()).or_default();
+                    self.visibility_changes.entry(key.clone()).or_default();
                 }
             }
             self.now = now;
@@ -125,44 +125,44 @@ impl Terms {
             let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
             for ((_, dot), key) in elapsed {
                 if self.elapsed.insert(*dot) {
-                    self.toggled.entry(key.clone()).or_default();
+                    self.visibility_changes.entry(key.clone()).or_default();
                 }
             }
             self.uptime = uptime;
         }
     }
 
-    pub(crate) fn set_present(&mut self, node: NodeId, life: Option<Generation>) {
-        let before = match life {
-            Some(life) => self.present.insert(node, life),
+    pub(crate) fn set_present(&mut self, node: NodeId, current: Option<Generation>) {
+        let before = match current {
+            Some(generation) => self.present.insert(node, generation),
             None => self.present.remove(&node),
         };
-        for generation in before.into_iter().chain(life).filter(|_| before != life) {
+        for generation in before.into_iter().chain(current).filter(|_| before != current) {
             let writer = ReplicaId { node, generation };
-            for (_, key) in self.lives.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
-                self.toggled.entry(key.clone()).or_default();
+            for (_, key) in self.ephemeral.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
+                self.visibility_changes.entry(key.clone()).or_default();
             }
         }
     }
 
     /// Notes a key as toggled, and returns the list of its earlier contents.
-    pub(crate) fn toggle(&mut self, key: &Key) -> &mut Vec<Read> {
-        self.toggled.entry(key.clone()).or_default()
+    pub(crate) fn note_visibility_change(&mut self, key: &Key) -> &mut Vec<Read> {
+        self.visibility_changes.entry(key.clone()).or_default()
     }
 
-    pub(crate) fn take_toggled(&mut self) -> BTreeMap<Key, Vec<Read>> {
-        std::mem::take(&mut self.toggled)
+    pub(crate) fn take_visibility_changes(&mut self) -> BTreeMap<Key, Vec<Read>> {
+        std::mem::take(&mut self.visibility_changes)
     }
 
     /// Whether a process life is that of a present member.
-    pub(crate) fn is_present(&self, life: ReplicaId) -> bool {
-        self.present.get(&life.node) == Some(&life.generation)
+    pub(crate) fn is_present(&self, writer: ReplicaId) -> bool {
+        self.present.get(&writer.node) == Some(&writer.generation)
     }
 
     fn is_over(&self, dot: Dot, lease: Lease) -> bool {
         match lease {
             Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
-            Lease::Life => !self.is_present(dot.replica),
+            Lease::Ephemeral => !self.is_present(dot.replica),
         }
     }
 
@@ -174,11 +174,14 @@ impl Terms {
     /// The dots of a cell that one write may delete along with `dot`, whose lease is over for good: those with an elapsed ttl,
     /// and, if `dot` has ended with its process life, those that are bound to the same life.
     pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
-        let life =
-            self.lives.contains_key(&dot).then_some(dot.replica).filter(|life| !self.is_present(*life));
+        let writer = self
+            .ephemeral
+            .contains_key(&dot)
+            .then_some(dot.replica)
+            .filter(|writer| !self.is_present(*writer));
         let is_deletable = |(other, lease): &(Dot, Lease)| match lease {
             Lease::Until { .. } => self.elapsed.contains(other),
-            Lease::Life => life == Some(other.replica),
+            Lease::Ephemeral => writer == Some(other.replica),
         };
         cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
     }
@@ -192,12 +195,12 @@ impl Terms {
 
     /// What of a cell is shown.
     pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_lent(key, cell, |dot, lease| self.is_over(dot, lease))
+        without_leased(key, cell, |dot, lease| self.is_over(dot, lease))
     }
 
     /// The same, without what lasts only as long as a process life.
-    pub(crate) fn lasting<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_lent(key, cell, |dot, lease| lease == Lease::Life || self.is_over(dot, lease))
+    pub(crate) fn visible_durable<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
+        without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_over(dot, lease))
     }
 
     /// A dot's lease with the end that it has by this replica's clock.
@@ -206,7 +209,7 @@ impl Terms {
             Lease::Until { unix_ms, ttl_ms } => {
                 Lease::Until { unix_ms: self.hidden_at(dot, unix_ms), ttl_ms }
             }
-            Lease::Life => Lease::Life,
+            Lease::Ephemeral => Lease::Ephemeral,
         }
     }
 
@@ -225,14 +228,14 @@ impl Terms {
         elapsed.map(|((due, dot), key)| (key, *dot, self.uptime.since(*due)))
     }
 
-    pub(crate) fn lent_for_life(&self) -> impl Iterator<Item = (&Key, Dot)> {
-        self.lives.iter().map(|(dot, key)| (key, *dot))
+    pub(crate) fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
+        self.ephemeral.iter().map(|(dot, key)| (key, *dot))
     }
 
     /// Whether the indexes of all leases agree with the cells.
     #[cfg(test)]
-    pub(crate) fn are_those_of<'a>(&self, cells: impl Iterator<Item = (&'a Key, &'a Cell)>) -> bool {
-        let mut rebuilt = Terms { uptime: self.uptime, ..Terms::default() };
+    pub(crate) fn matches_cells<'a>(&self, cells: impl Iterator<Item = (&'a Key, &'a Cell)>) -> bool {
+        let mut rebuilt = LeaseIndex { uptime: self.uptime, ..LeaseIndex::default() };
         for (key, (dot, lease)) in cells.flat_map(|(key, cell)| cell.leases().map(move |lease| (key, lease)))
         {
             match lease {
@@ -240,16 +243,17 @@ impl Terms {
                     let arrived = self.ends.get(&dot).map_or(Uptime::ZERO, |end| end.arrived);
                     rebuilt.insert(dot, key.clone(), End { until, arrived, ttl_ms });
                 }
-                Lease::Life => drop(rebuilt.lives.insert(dot, key.clone())),
+                Lease::Ephemeral => drop(rebuilt.ephemeral.insert(dot, key.clone())),
             }
         }
-        let Terms { ends, until, due, elapsed, lives, .. } = &rebuilt;
-        (ends, until, due, elapsed, lives) == (&self.ends, &self.until, &self.due, &self.elapsed, &self.lives)
+        let LeaseIndex { ends, until, due, elapsed, ephemeral, .. } = &rebuilt;
+        (ends, until, due, elapsed, ephemeral)
+            == (&self.ends, &self.until, &self.due, &self.elapsed, &self.ephemeral)
     }
 }
 
 /// A cell without the dots whose leases match.
-fn without_lent<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> bool) -> Cow<'a, Cell> {
+fn without_leased<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> bool) -> Cow<'a, Cell> {
     let out: Dots = cell.leases().filter(|(dot, lease)| is_out(*dot, *lease)).map(|(dot, _)| dot).collect();
     if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }
 }

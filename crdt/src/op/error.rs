@@ -86,7 +86,7 @@ pub enum OpError {
     },
     /// Increments and removals can't have a lease.
     #[error("`{key}` cannot be written so for a time: only a value, an element or a flag can")]
-    NotForATime {
+    NotLeasable {
         /// The key.
         key: Key,
     },

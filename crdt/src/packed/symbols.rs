@@ -1,17 +1,17 @@
-//! Sketch symbols: 17 bytes each, regardless of their number of items. Only the part of the count that [`Symbol::told`]
+//! Sketch symbols: 17 bytes each, regardless of their number of items. Only the part of the count that [`Symbol::truncated`]
 //! keeps is written.
 
 use crate::Symbol;
 use serde::{Deserialize, Deserializer, Serializer};
 
 /// Two sums and a count.
-type Told = ([u8; 8], [u8; 8], i8);
+type WireSymbol = ([u8; 8], [u8; 8], i8);
 
-fn told(symbol: &Symbol) -> Told {
+fn to_wire(symbol: &Symbol) -> WireSymbol {
     (symbol.sum.to_le_bytes(), symbol.check.to_le_bytes(), symbol.count as i8)
 }
 
-fn heard((sum, check, count): Told) -> Symbol {
+fn from_wire((sum, check, count): WireSymbol) -> Symbol {
     Symbol { sum: u64::from_le_bytes(sum), check: u64::from_le_bytes(check), count: count.into() }
 }
 
@@ -20,7 +20,7 @@ fn heard((sum, check, count): Told) -> Symbol {
 /// # Errors
 /// Errors of the serializer.
 pub fn serialize<S: Serializer>(symbols: &[Symbol], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(symbols.iter().map(told))
+    serializer.collect_seq(symbols.iter().map(to_wire))
 }
 
 /// Reads symbols.
@@ -28,12 +28,12 @@ pub fn serialize<S: Serializer>(symbols: &[Symbol], serializer: S) -> Result<S::
 /// # Errors
 /// Errors of the deserializer.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Symbol>, D::Error> {
-    Ok(Vec::<Told>::deserialize(deserializer)?.into_iter().map(heard).collect())
+    Ok(Vec::<WireSymbol>::deserialize(deserializer)?.into_iter().map(from_wire).collect())
 }
 
 /// A single symbol.
 pub mod one {
-    use super::{Deserialize, Deserializer, Serializer, Symbol, Told, heard, told};
+    use super::{Deserialize, Deserializer, Serializer, Symbol, WireSymbol, from_wire, to_wire};
     use serde::Serialize as _;
 
     /// Writes a symbol.
@@ -41,7 +41,7 @@ pub mod one {
     /// # Errors
     /// Errors of the serializer.
     pub fn serialize<S: Serializer>(symbol: &Symbol, serializer: S) -> Result<S::Ok, S::Error> {
-        told(symbol).serialize(serializer)
+        to_wire(symbol).serialize(serializer)
     }
 
     /// Reads a symbol.
@@ -49,6 +49,6 @@ pub mod one {
     /// # Errors
     /// Errors of the deserializer.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Symbol, D::Error> {
-        Told::deserialize(deserializer).map(heard)
+        WireSymbol::deserialize(deserializer).map(from_wire)
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::tests::world::key;
-use crate::{Bundle, Dots, Effect, Entry, Extent, Lease, Lent, Part, Run, Slice, Symbol};
+use crate::{Bundle, Dots, Effect, Entry, Extent, Lease, LeasedContent, Part, Run, Slice, Symbol};
 use chinwag_base::codec::{self, DecodeError};
 use chinwag_base::limits::{BUNDLE_ENTRIES_MAX, CHUNK_ENTRIES_MAX};
 use chinwag_base::{Signature, Value};
@@ -67,14 +67,17 @@ fn any_run() -> impl Strategy<Value = Run> {
 
 fn any_lease() -> impl Strategy<Value = Lease> {
     prop_oneof![
-        Just(Lease::Life),
+        Just(Lease::Ephemeral),
         (any_number(), any_number()).prop_map(|(unix_ms, ttl_ms)| Lease::Until { unix_ms, ttl_ms })
     ]
 }
 
 fn any_effect() -> impl Strategy<Value = Effect> {
-    let lent =
-        prop_oneof![Just(Lent::Flag), any_value().prop_map(Lent::Value), any_value().prop_map(Lent::Element)];
+    let content = prop_oneof![
+        Just(LeasedContent::Flag),
+        any_value().prop_map(LeasedContent::Value),
+        any_value().prop_map(LeasedContent::Element)
+    ];
     prop_oneof![
         Just(Effect::Delete),
         Just(Effect::Remove),
@@ -83,7 +86,7 @@ fn any_effect() -> impl Strategy<Value = Effect> {
         any_value().prop_map(|element| Effect::Add { element }),
         any_run().prop_map(|run| Effect::Count { run }),
         btree_map(any_replica(), any_run(), 0..4).prop_map(|floors| Effect::Reset { floors }),
-        (lent, any_lease()).prop_map(|(lent, lease)| Effect::Lend { lent, lease }),
+        (content, any_lease()).prop_map(|(content, lease)| Effect::Leased { content, lease }),
     ]
 }
 
@@ -178,7 +181,7 @@ proptest! {
         all in vec((any::<u64>(), any::<u64>(), any::<i64>()), 0..9),
         names in btree_set(any::<u64>(), 0..9),
     ) {
-        let symbol = |(sum, check, count)| Symbol { sum, check, count }.told();
+        let symbol = |(sum, check, count)| Symbol { sum, check, count }.truncated();
         let all = Symbols(all.into_iter().map(symbol).collect());
         let bytes = codec::encode(&all);
         prop_assert_eq!((bytes.len(), decode(&bytes)), (1 + 17 * all.0.len(), Ok(all)));
@@ -264,7 +267,7 @@ fn shared_data_is_encoded_once() {
 /// A repetitive frame isn't decoded into more than a correct sender could have meant.
 #[test]
 fn small_bytes_do_not_become_a_large_message() {
-    let table: NamesTold = vec![(NodeId::from_bytes([1; 32]), vec![1])];
+    let table: WireTable = vec![(NodeId::from_bytes([1; 32]), vec![1])];
     let flags = |count: usize| {
         // A key, and flags of three bytes: variant, first name, counter increased by one.
         let mut bytes = codec::encode(&(table.clone(), Extent::Keys, count as u64 + 1));
@@ -294,9 +297,9 @@ fn invalid_encodings_are_refused() {
     let id = NodeId::from_bytes([1; 32]);
     let [a, b] = [1, 2].map(|n| NodeId::from_bytes([n; 32]));
     let first = (0_u32, 1_i64);
-    type Told = (DotTold, HlcTold, (u8, &'static str), u32, Vec<i64>);
-    let entry = |dot, hlc, key, removed| -> Told { (dot, hlc, key, 0, removed) };
-    let read = |names: NamesTold, entries: Vec<Told>| {
+    type WireEntry = (WireDot, WireHlc, (u8, &'static str), u32, Vec<i64>);
+    let entry = |dot, hlc, key, removed| -> WireEntry { (dot, hlc, key, 0, removed) };
+    let read = |names: WireTable, entries: Vec<WireEntry>| {
         decode::<Bundles>(&codec::encode(&(names, heads(entries.len(), 1), entries)))
     };
     let one = || vec![(id, vec![1_u64])];
@@ -332,14 +335,14 @@ fn invalid_encodings_are_refused() {
     assert!(after(long, then(64, "x")).is_ok() && after(long, then(65, "x")).is_err());
     // Floors, and parts without a cell.
     let reset = |floors: Vec<(u32, [u64; 4])>| {
-        let told = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
-        decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], heads(1, 1), vec![told])))
+        let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
+        decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], heads(1, 1), vec![wire])))
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());
     assert!(reset(vec![(1, [1; 4]), (0, [1; 4])]).is_err() && reset(vec![(2, [1; 4])]).is_err());
     // Bundles that don't have exactly the entries that follow, or have entries with a gap.
     let next = |step| entry((0, step), (0, 0), (0, "k"), vec![]);
-    let with = |heads: Vec<(u8, Signature)>, entries: Vec<Told>| {
+    let with = |heads: Vec<(u8, Signature)>, entries: Vec<WireEntry>| {
         decode::<Bundles>(&codec::encode(&(one(), heads, entries))).is_ok()
     };
     assert!(with(heads(2, 2), vec![next(1), next(1)]) && !with(heads(2, 2), vec![next(1), next(2)]));

@@ -38,7 +38,7 @@ fn faults(spoil: impl FnOnce(&mut Replica)) -> Vec<Fault> {
 fn a_consistent_replica_has_no_fault() {
     let audit = busy().audit();
     assert!(audit.is_clean(), "{:?}", audit.faults);
-    assert_eq!((audit.cells, audit.keys, audit.notes, audit.entries), (3, 3, 1, 9));
+    assert_eq!((audit.cells, audit.keys, audit.pending_removals, audit.entries), (3, 3, 1, 9));
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_clock_that_covers_too_little_is_found() {
     let value = Fault::Uncovered { key: key("k"), dot: Dot::new(first, 2) };
     let element = Fault::Uncovered { key: key("s"), dot: Dot::new(first, 4) };
     assert!(found.contains(&value) && found.contains(&element), "{found:?}");
-    assert!(found.contains(&Fault::Unclaimed { dot: Dot::new(first, 1) }), "{found:?}");
+    assert!(found.contains(&Fault::LoggedUncovered { dot: Dot::new(first, 1) }), "{found:?}");
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_clock_that_covers_too_much_is_found() {
         replica.clock.insert(dot);
         replica.clock_digest = OnceLock::new();
     });
-    assert_eq!(found, [Fault::Noted { key: key("doomed"), dot }]);
+    assert_eq!(found, [Fault::StalePendingRemoval { key: key("doomed"), dot }]);
 }
 
 /// A removed value has returned, and all digests match.
@@ -69,7 +69,7 @@ fn a_returned_value_is_found() {
     before.write(0, set("k", "v")).unwrap();
     let old = before.replicas[0].cells.parts_of(&key("k")).next().unwrap();
     let found = faults(|replica| {
-        replica.cells.alter(&key("k"), |cell, account| cell.insert(old, account));
+        replica.cells.alter(&key("k"), |cell, delta| cell.insert(old, delta));
         replica.cells.settle();
     });
     let dot = |counter| Dot::new(replica_id(1), counter);
@@ -79,7 +79,7 @@ fn a_returned_value_is_found() {
 #[test]
 fn process_lives_are_bounded_and_a_present_member_still_writes() {
     let mut replica = Replica::new(replica_id(2));
-    let life = |node: u8, generation: usize| {
+    let replica_of = |node: u8, generation: usize| {
         let generation = Generation::new(generation as u64 + 1);
         ReplicaId { generation, ..replica_id(node) }
     };
@@ -90,20 +90,20 @@ fn process_lives_are_bounded_and_a_present_member_still_writes() {
         replica.commit();
         staged
     };
-    assert_eq!(offer(&mut replica, life(1, 1), 1), Staged::New);
-    assert_eq!(offer(&mut replica, life(1, 2), 1), Staged::New);
-    assert_eq!(replica.lives, 2);
+    assert_eq!(offer(&mut replica, replica_of(1, 1), 1), Staged::New);
+    assert_eq!(offer(&mut replica, replica_of(1, 2), 1), Staged::New);
+    assert_eq!(replica.generations, 2);
     // As if a hostile member had invented as many as there may be, but for one.
-    replica.lives = GENERATIONS_MAX - 1;
-    assert_eq!(offer(&mut replica, life(3, 1), 1), Staged::New);
-    let full = Staged::Refused(Refusal::TooManyLives);
-    assert_eq!(offer(&mut replica, life(1, GENERATIONS_MAX), 1), full);
-    assert!(!replica.has_room_for(Dot::new(life(1, GENERATIONS_MAX), 1)));
-    assert_eq!(offer(&mut replica, life(4, 1), 1), full, "and so is any other unknown life");
-    assert_eq!(offer(&mut replica, life(1, 1), 2), Staged::New, "a known life goes on");
+    replica.generations = GENERATIONS_MAX - 1;
+    assert_eq!(offer(&mut replica, replica_of(3, 1), 1), Staged::New);
+    let full = Staged::Refused(Refusal::TooManyGenerations);
+    assert_eq!(offer(&mut replica, replica_of(1, GENERATIONS_MAX), 1), full);
+    assert!(!replica.can_accept(Dot::new(replica_of(1, GENERATIONS_MAX), 1)));
+    assert_eq!(offer(&mut replica, replica_of(4, 1), 1), full, "and so is any other unknown life");
+    assert_eq!(offer(&mut replica, replica_of(1, 1), 2), Staged::New, "a known life goes on");
     // The member's signed record names its life.
-    replica.set_present(life(1, GENERATIONS_MAX).node, Some(life(1, GENERATIONS_MAX).generation));
-    assert_eq!(offer(&mut replica, life(1, GENERATIONS_MAX), 1), Staged::New);
+    replica.set_present(replica_of(1, GENERATIONS_MAX).node, Some(replica_of(1, GENERATIONS_MAX).generation));
+    assert_eq!(offer(&mut replica, replica_of(1, GENERATIONS_MAX), 1), Staged::New);
     replica.stage_local(&[set("mine", "x")], NOON).unwrap();
 }
 

@@ -147,7 +147,7 @@ impl Decoder {
                 return Err(SketchError::Inconsistent); // The item doesn't belong into this symbol.
             }
             let Difference { ours_only, theirs_only } = &mut self.difference;
-            if found.told().count == 1 { theirs_only.push(item) } else { ours_only.push(item) }
+            if found.truncated().count == 1 { theirs_only.push(item) } else { ours_only.push(item) }
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl Decoder {
     /// The item and its hash, if a symbol of the difference contains a single one. The hash of a sum of several items
     /// equals the sum of their hashes by chance once in 2^64.
     fn single(&self, symbol: Symbol) -> Option<(u64, u64)> {
-        let (item, hash) = match symbol.told().count {
+        let (item, hash) = match symbol.truncated().count {
             1 => (symbol.sum, symbol.check),
             -1 => (symbol.sum.wrapping_neg(), symbol.check.wrapping_neg()),
             _ => return None,

@@ -1,10 +1,10 @@
 //! Building the cells at start-up, in parallel.
 //!
 //! A start spends most of its time building cells and hashing their content. Neither needs the replica. So the storage
-//! builds one [`Stock`] per range of keys, on all processors, and appends them; the replica takes over the result at
+//! builds one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the replica takes over the result at
 //! once ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
-use super::Sums;
+use super::Derived;
 use crate::{Cell, Hlc, Part};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use std::fmt;
 
 /// Cells that are built independently of a replica, with everything that is derived from them.
 #[derive(Clone, Default)]
-pub struct Stock {
+pub struct CellStoreBuilder {
     /// Ascending, non-empty runs of cells.
     runs: Vec<Vec<(Key, Cell)>>,
-    sums: Sums,
+    derived: Derived,
     /// The latest timestamp of a register's value.
     newest: Hlc,
 }
@@ -24,22 +24,22 @@ fn key_of((key, _): &(Key, Cell)) -> &Key {
     key
 }
 
-impl Stock {
+impl CellStoreBuilder {
     /// The cells in key order, their derived data, and the latest timestamp of a value.
-    pub(super) fn finish(mut self) -> (impl Iterator<Item = (Key, Cell)>, Sums, Hlc) {
+    pub(super) fn finish(mut self) -> (impl Iterator<Item = (Key, Cell)>, Derived, Hlc) {
         self.runs.sort_unstable_by(|one, other| one.first().map(key_of).cmp(&other.first().map(key_of)));
-        (self.runs.into_iter().flatten(), self.sums, self.newest)
+        (self.runs.into_iter().flatten(), self.derived, self.newest)
     }
 
     /// Adds the cell of a key with all its parts. Each key may be added once, to one stock; fastest in key order.
     pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
         let mut cell = Cell::EMPTY;
-        self.sums.alter(&key, &mut cell, |cell, account| {
+        self.derived.alter(&key, &mut cell, |cell, delta| {
             for part in parts {
                 if let Part::Sibling { hlc, .. } = &part {
                     self.newest = self.newest.max(*hlc);
                 }
-                cell.insert(part, account);
+                cell.insert(part, delta);
             }
         });
         match self.runs.last_mut() {
@@ -50,13 +50,13 @@ impl Stock {
     }
 
     /// Appends the cells of another stock.
-    pub fn append(&mut self, mut further: Stock) {
-        for Stock { runs, sums, .. } in [&mut *self, &mut further] {
-            sums.index.settle();
-            sums.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));
+    pub fn append(&mut self, mut further: CellStoreBuilder) {
+        for CellStoreBuilder { runs, derived, .. } in [&mut *self, &mut further] {
+            derived.index.settle();
+            derived.index.sketch(runs.iter().flatten().map(|(_, cell)| cell.sum));
         }
         self.runs.extend(further.runs);
-        self.sums.append(further.sums);
+        self.derived.append(further.derived);
         self.newest = self.newest.max(further.newest);
     }
 
@@ -71,22 +71,22 @@ impl Stock {
     }
 }
 
-impl From<Vec<(Key, Vec<Part>)>> for Stock {
+impl From<Vec<(Key, Vec<Part>)>> for CellStoreBuilder {
     fn from(cells: Vec<(Key, Vec<Part>)>) -> Self {
-        let mut stock = Stock::default();
-        cells.into_iter().for_each(|(key, parts)| stock.put(key, parts));
-        stock
+        let mut builder = CellStoreBuilder::default();
+        cells.into_iter().for_each(|(key, parts)| builder.put(key, parts));
+        builder
     }
 }
 
 /// Stocks are equal if they have the same cells.
-impl PartialEq for Stock {
+impl PartialEq for CellStoreBuilder {
     fn eq(&self, other: &Self) -> bool {
         self.iter().collect::<BTreeMap<_, _>>() == other.iter().collect()
     }
 }
 
-impl fmt::Debug for Stock {
+impl fmt::Debug for CellStoreBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }

@@ -2,8 +2,8 @@
 
 use super::world::*;
 use crate::{
-    Bundle, Clock, Dot, Dots, Effect, Entry, Extent, Hlc, Lease, Part, Promise, Refusal, Replica, Run, Slice,
-    Staged,
+    Bundle, Clock, Dot, Dots, Effect, Entry, Extent, Hlc, Lease, Part, Refusal, Replica, Run, Slice, Staged,
+    TransferContext,
 };
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, ELEMENT_BYTES_MAX, PENDING_REMOVALS_MAX, REMOVED_DOTS_MAX,
@@ -98,7 +98,7 @@ fn a_lease_of_no_write_is_refused() {
 #[test]
 fn entries_in_our_name_or_from_our_future_are_refused() {
     let ours = Entry { dot: Dot::new(replica_id(2), 9), ..entry(1, Effect::Delete) };
-    assert_eq!(refusal(ours), Refusal::NotOurs);
+    assert_eq!(refusal(ours), Refusal::OwnReplicaId);
     let removed = Dots::from_iter([Dot::new(replica_id(2), 2)]);
     assert_eq!(refusal(Entry { removed, ..entry(1, Effect::Delete) }), Refusal::FromOurFuture { counter: 2 });
     let floor = Run { start: 1, last: u64::MAX, plus: 0, minus: 0 };
@@ -128,9 +128,10 @@ fn skipped_dots_are_covered_and_not_used() {
     let refused = Staged::Refused(Refusal::TooFarAhead { counter: far });
     assert_eq!(other.stage_remote(removes(far), NOON), refused);
     assert_eq!(other.stage_remote(removes(far - 1), NOON), Staged::New);
-    let promise = Promise { clock: Clock::up_to(Dot::new(replica_id(2), far)), ..Promise::default() };
-    assert_eq!(other.admit_promise(&promise, |_| true), Err(Refusal::TooFarAhead { counter: far }));
-    assert_eq!(other.admit_promise(&promise, |_| false), Ok(()), "a former life needs no more dots");
+    let context =
+        TransferContext { clock: Clock::up_to(Dot::new(replica_id(2), far)), ..TransferContext::default() };
+    assert_eq!(other.admit_context(&context, |_| true), Err(Refusal::TooFarAhead { counter: far }));
+    assert_eq!(other.admit_context(&context, |_| false), Ok(()), "a former life needs no more dots");
 }
 
 /// Offers entries to a replica, then commits. Returns the number accepted, and the last refusal.
@@ -140,7 +141,7 @@ fn offer(replica: &mut Replica, entries: impl IntoIterator<Item = Entry>) -> (us
         match replica.stage_remote(entry, NOON) {
             Staged::Refused(refusal) => why = Some(refusal),
             Staged::New => taken += 1,
-            Staged::Duplicate | Staged::Promised => {}
+            Staged::Duplicate | Staged::InTransfer => {}
         }
     }
     replica.commit();
@@ -157,7 +158,7 @@ fn gaps_stay_bounded_and_close_from_below() {
     let more = offer(&mut replica, islands(half, 3 * half));
     assert_eq!(more, (CLOCK_GAPS_MAX + 1 - half as usize, Some(Refusal::TooManyGaps)));
     assert_eq!(replica.clock().gaps(), CLOCK_GAPS_MAX);
-    assert!(!replica.has_room_for(Dot::new(replica_id(1), u64::MAX)));
+    assert!(!replica.can_accept(Dot::new(replica_id(1), u64::MAX)));
     assert!(matches!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (0, Some(_))));
     // Each of these closes a gap or is adjacent to a covered dot, which frees room.
     assert_eq!(offer(&mut replica, [1, 5, 3].map(|n| entry(n, Effect::Delete))), (3, None));
@@ -177,7 +178,7 @@ fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
     let adds = || (1..=1_000).map(|n| Entry { dot: dot(n), ..entry(1, Effect::Set { value: value("x") }) });
     let fit = PENDING_REMOVALS_MAX as u64 / 1_000;
     let mut replica = Replica::new(replica_id(2));
-    let why = Some(Refusal::TooManyDoomed { count: 1_000 });
+    let why = Some(Refusal::TooManyPendingRemovals { count: 1_000 });
     assert_eq!(
         offer(&mut replica, (1..fit + 3).map(delete)),
         (fit as usize, why.clone()),
@@ -194,7 +195,7 @@ fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
     offer(&mut in_order, adds().chain((1..=fit).map(delete)));
     offer(&mut in_order, [delete(fit + 1)]);
     assert_eq!(in_order.digest(), replica.digest());
-    assert!(replica.doomed() <= PENDING_REMOVALS_MAX);
+    assert!(replica.pending_removals() <= PENDING_REMOVALS_MAX);
 }
 
 #[test]

@@ -59,14 +59,14 @@ pub(super) fn flag() -> BoxedStrategy<Op> {
 }
 
 /// Leased values merge like others: no time passes in these tests.
-pub(crate) fn lent() -> BoxedStrategy<Op> {
+pub(crate) fn leased() -> BoxedStrategy<Op> {
     let op = prop_oneof![
         2 => (a_key(), a_word()).prop_map(|(k, v)| set(k, v)),
         1 => (a_key(), a_word()).prop_map(|(k, e)| add(k, e)),
         1 => a_key().prop_map(enable),
     ];
-    let lent = (1..5_u64, op).prop_map(|(ms, op)| lend(Term::Ms(ms), op));
-    prop_oneof![3 => lent, 2 => register(), 1 => elements(), 1 => flag()].boxed()
+    let leased = (1..5_u64, op).prop_map(|(ms, op)| with_lease(Term::Ms(ms), op));
+    prop_oneof![3 => leased, 2 => register(), 1 => elements(), 1 => flag()].boxed()
 }
 
 /// Fields of every kind, and keys that conflict with them.
@@ -90,7 +90,7 @@ pub(crate) fn every_kind() -> BoxedStrategy<Op> {
 }
 
 /// Executes a history. Invalid writes are skipped, because only the effects of valid ones are tested here.
-fn live(steps: Vec<Step>, exact: bool) -> Result<World, TestCaseError> {
+fn run_history(steps: Vec<Step>, exact: bool) -> Result<World, TestCaseError> {
     let mut world = World::new(REPLICAS);
     world.ahead_ms[1] = 3_600_000;
     for step in steps {
@@ -108,14 +108,14 @@ fn live(steps: Vec<Step>, exact: bool) -> Result<World, TestCaseError> {
     Ok(world)
 }
 
-fn everyone_converges(steps: Vec<Step>, exact: bool) -> Result<(), TestCaseError> {
-    let mut world = live(steps, exact)?;
+fn all_replicas_converge(steps: Vec<Step>, exact: bool) -> Result<(), TestCaseError> {
+    let mut world = run_history(steps, exact)?;
     world.converge();
     for at in 0..world.replicas.len() {
         prop_assert_eq!(reads(&world.replicas[at]), world.expected(at));
         prop_assert_eq!(state(&world.replicas[at]), state(&world.replicas[0]));
         prop_assert_eq!(world.replicas[at].clock(), world.replicas[0].clock());
-        prop_assert_eq!(world.replicas[at].doomed(), 0);
+        prop_assert_eq!(world.replicas[at].pending_removals(), 0);
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn order_does_not_matter(
     orders: [Vec<prop::sample::Index>; 2],
     batch: usize,
 ) -> Result<(), TestCaseError> {
-    let world = live(steps, false)?;
+    let world = run_history(steps, false)?;
     prop_assume!(!world.entries.is_empty());
     let [first, second] = orders;
     let first: Vec<Arc<Entry>> = first.iter().map(|i| i.get(&world.entries).clone()).collect();
@@ -155,8 +155,8 @@ fn order_does_not_matter(
     Ok(())
 }
 
-fn replay_equals_life(steps: Vec<Step>) -> Result<(), TestCaseError> {
-    let world = live(steps, false)?;
+fn replay_restores_the_state(steps: Vec<Step>) -> Result<(), TestCaseError> {
+    let world = run_history(steps, false)?;
     for alive in &world.replicas {
         let mut again = Replica::new(alive.me());
         for replica in alive.clock().replicas() {
@@ -174,7 +174,7 @@ fn replay_equals_life(steps: Vec<Step>) -> Result<(), TestCaseError> {
 /// A batch has the same effect as its operations one by one; an aborted batch has no effect; neither has one with an
 /// invalid operation, and entries staged before it stay.
 fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Result<(), TestCaseError> {
-    let mut world = live(steps, false)?;
+    let mut world = run_history(steps, false)?;
     let possible: Vec<Op> = {
         let mut rehearsal = World::new(REPLICAS);
         world.entries.iter().for_each(|e| assert!(rehearsal.replicas[0].recover((**e).clone())));
@@ -241,8 +241,8 @@ macro_rules! laws {
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(96))]
                 #[test]
-                fn everyone_converges(steps in steps($op)) {
-                    super::everyone_converges(steps, $exact)?;
+                fn all_replicas_converge(steps in steps($op)) {
+                    super::all_replicas_converge(steps, $exact)?;
                 }
                 #[test]
                 fn order_does_not_matter(
@@ -254,8 +254,8 @@ macro_rules! laws {
                     super::order_does_not_matter(steps, [first, second], batch)?;
                 }
                 #[test]
-                fn replay_equals_life(steps in steps($op)) {
-                    super::replay_equals_life(steps)?;
+                fn replay_restores_the_state(steps in steps($op)) {
+                    super::replay_restores_the_state(steps)?;
                 }
                 #[test]
                 fn batches_are_all_or_nothing(steps in steps($op), ops in vec($op, 0..12), cut in 0_usize..12) {
@@ -270,7 +270,7 @@ laws!(registers, register(), exact: true);
 laws!(sets, elements(), exact: true);
 laws!(flags, flag(), exact: true);
 laws!(maps, fields(), exact: false);
-laws!(leases, lent(), exact: true);
+laws!(leases, leased(), exact: true);
 // Entries of counters carry sums, so a replica with gaps may already count the entries in them.
 laws!(counters, counter(), exact: false);
 laws!(mixed, every_kind(), exact: false);

@@ -1,7 +1,7 @@
 //! Leases combined with other writes, and with malicious entries.
 
 use super::world::*;
-use crate::{Dot, Entry, Extent, Lease, Part, PartId, Place, Promise, Read, Replica, Slice, Term};
+use crate::{Cursor, Dot, Entry, Extent, Lease, Part, PartId, Read, Replica, Slice, Term, TransferContext};
 use chinwag_base::limits::{ENTRY_BYTES_MAX, REMOVED_DOTS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Uptime, WallTime};
 use proptest::prelude::*;
@@ -21,8 +21,8 @@ fn elements(replica: &Replica) -> Vec<String> {
 #[test]
 fn an_element_that_is_hidden_outlives_writes_to_others() {
     let mut world = World::new(2);
-    let here = world.write(0, lend(Term::Life, add("s", "one"))).unwrap();
-    let passing = world.write(0, lend(Term::Ms(1_000), add("s", "passing"))).unwrap();
+    let here = world.write(0, with_lease(Term::Ephemeral, add("s", "one"))).unwrap();
+    let passing = world.write(0, with_lease(Term::Ms(1_000), add("s", "passing"))).unwrap();
     world.deliver(&here, 1);
     world.deliver(&passing, 1);
     // The other replica considers the writer down, and its clock is an hour ahead.
@@ -47,7 +47,7 @@ fn an_element_that_is_hidden_outlives_writes_to_others() {
 fn hidden_elements_do_not_fill_a_set() {
     let mut replica = Replica::new(replica_id(1));
     let lot = |from: usize| {
-        let name = |n: usize| lend(Term::Ms(1_000), add("s", &format!("e{n}")));
+        let name = |n: usize| with_lease(Term::Ms(1_000), add("s", &format!("e{n}")));
         (from..from + SET_ELEMENTS_MAX).map(name).collect::<Vec<_>>()
     };
     for ops in lot(0).chunks(1_000) {
@@ -69,13 +69,13 @@ fn hidden_elements_do_not_fill_a_set() {
 fn a_write_over_much_hidden_content_is_still_acceptable() {
     for thousands in [REMOVED_DOTS_MAX as u64 / 1_000 + 5, ENTRY_BYTES_MAX as u64 / 9_000 + 5] {
         let mut replica = Replica::new(replica_id(2));
-        replica.promise(Promise::default());
+        replica.begin_transfer(TransferContext::default());
         let dot = |n| Dot::new(replica_id(1), n);
-        let place = |n| Place { key: key("k"), part: Some(PartId::Lease(dot(n))) };
+        let cursor = |n| Cursor { key: key("k"), part: Some(PartId::Lease(dot(n))) };
         for from in (0..thousands * 1_000).step_by(1_000) {
             let lease = |n| Part::Lease { dot: dot(n), lease: Lease::Until { unix_ms: 0, ttl_ms: 0 } };
             let parts = (from + 1..=from + 1_000).map(lease).collect();
-            let extent = Extent::Range { after: Some(place(from)), until: Some(place(from + 1_000)) };
+            let extent = Extent::Range { after: Some(cursor(from)), until: Some(cursor(from + 1_000)) };
             let slice = Slice { extent, cells: vec![(key("k"), parts)] };
             assert_eq!(replica.admit_slice(&slice), Ok(()));
             replica.join(&slice);
@@ -94,24 +94,24 @@ fn a_write_over_much_hidden_content_is_still_acceptable() {
 #[test]
 fn hidden_content_above_or_beneath_does_not_reappear() {
     let mut world = World::new(2);
-    for (lent, kept) in [("a", "a.f"), ("b.f", "b"), ("c.f.g", "c.f")] {
-        let entry = world.write(0, lend(Term::Life, set(lent, "lent"))).unwrap();
+    for (leased, kept) in [("a", "a.f"), ("b.f", "b"), ("c.f.g", "c.f")] {
+        let entry = world.write(0, with_lease(Term::Ephemeral, set(leased, "lent"))).unwrap();
         world.deliver(&entry, 1);
         world.write(1, set(kept, "kept")).unwrap();
-        let life = entry.dot.replica;
-        world.replicas[1].set_present(life.node, Some(life.generation));
-        let root = key(lent).root();
+        let writer = entry.dot.replica;
+        world.replicas[1].set_present(writer.node, Some(writer.generation));
+        let root = key(leased).root();
         let read = world.replicas[1].get(&root);
-        assert!(!format!("{read:?}").contains("Conflict"), "{lent}: {read:?}");
-        world.replicas[1].set_present(life.node, None);
+        assert!(!format!("{read:?}").contains("Conflict"), "{leased}: {read:?}");
+        world.replicas[1].set_present(writer.node, None);
     }
 }
 
 #[test]
 fn deleting_an_elapsed_element_spares_those_that_are_only_hidden() {
     let mut world = World::new(2);
-    let terms = [(Term::Ms(1_000), "short"), (Term::Ms(60_000), "long"), (Term::Life, "here")];
-    let entries = terms.map(|(term, element)| world.write(0, lend(term, add("s", element))).unwrap());
+    let terms = [(Term::Ms(1_000), "short"), (Term::Ms(60_000), "long"), (Term::Ephemeral, "here")];
+    let entries = terms.map(|(term, element)| world.write(0, with_lease(term, add("s", element))).unwrap());
     entries.iter().for_each(|entry| assert!(world.deliver(entry, 1)));
     let replica = &mut world.replicas[1];
     replica.pass_time(NOON.plus_ms(3_600_000));
@@ -128,7 +128,7 @@ proptest! {
         let mut replica = Replica::new(replica_id(1));
         let (mut now, mut written) = (0, Vec::new());
         for (n, gap) in gaps.into_iter().enumerate() {
-            replica.stage_local(&[lend(Term::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
+            replica.stage_local(&[with_lease(Term::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
             replica.commit();
             written.push(now);
             now += gap;
@@ -138,7 +138,7 @@ proptest! {
             let elapsed = replica.expired().count();
             prop_assert!((older_than(TTL_MS + TTL_MS / 3)..=older_than(TTL_MS)).contains(&elapsed));
         }
-        prop_assert!(replica.store().terms().are_those_of(replica.store().range(..)));
+        prop_assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
     }
 
     /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a whole cell: it is shown for no
@@ -155,15 +155,15 @@ proptest! {
         let written = NOON.unix_ms().saturating_add_signed(ahead);
         let mut writer = Replica::new(replica_id(1));
         writer.pass_time(ms(written));
-        writer.stage_local(&[lend(Term::Ms(length), set("k", "lent"))], ms(written)).unwrap();
+        writer.stage_local(&[with_lease(Term::Ms(length), set("k", "lent"))], ms(written)).unwrap();
         writer.commit();
         let mut reader = Replica::new(replica_id(2));
         let arrived = NOON.unix_ms() + late;
         reader.pass_time(ms(arrived));
         if as_cell {
-            reader.promise(Promise { clock: writer.clock().clone(), ..Promise::default() });
+            reader.begin_transfer(TransferContext { clock: writer.clock().clone(), ..TransferContext::default() });
             reader.join(&writer.slice_after(None, usize::MAX));
-            reader.cover();
+            reader.complete_transfer();
         } else {
             reader.stage_remote(Entry::clone(writer.entry(Dot::new(replica_id(1), 1)).unwrap()), ms(arrived));
             reader.commit();
@@ -178,6 +178,6 @@ proptest! {
         prop_assert!(is_shown(&reader));
         reader.pass_uptime(up(length));
         prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 1));
-        prop_assert!(reader.store().terms().are_those_of(reader.store().range(..)));
+        prop_assert!(reader.store().lease_index().matches_cells(reader.store().range(..)));
     }
 }

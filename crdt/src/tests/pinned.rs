@@ -34,8 +34,8 @@ fn history() -> (World, Vec<Change>) {
             8 => delete("count", None),
             9 => enable(&format!("flag{n}")),
             10 => disable(&format!("flag{n}")),
-            11 => lend(Term::Ms(1_000_000), set("lent/r", "for a time")),
-            12 => lend(Term::Life, add("app/set", &format!("element {}", choose(30)))),
+            11 => with_lease(Term::Ms(1_000_000), set("lent/r", "for a time")),
+            12 => with_lease(Term::Ephemeral, add("app/set", &format!("element {}", choose(30)))),
             _ => enable("m"),
         };
         // Some are invalid, which doesn't matter.
@@ -57,39 +57,43 @@ fn history() -> (World, Vec<Change>) {
 }
 
 /// A digest of all queries of a replica.
-fn said(replica: &mut Replica) -> Digest {
-    let mut said = Vec::new();
-    let mut say = |bytes: Vec<u8>| said.extend(Digest::of("said", &bytes).to_bytes());
-    say(encode(&replica.digest()));
-    say(encode(&replica.clock_digest()));
-    say(encode(&replica.slice_after(None, usize::MAX)));
+fn fingerprint(replica: &mut Replica) -> Digest {
+    let mut fingerprint = Vec::new();
+    let mut record = |bytes: Vec<u8>| fingerprint.extend(Digest::of("said", &bytes).to_bytes());
+    record(encode(&replica.digest()));
+    record(encode(&replica.clock_digest()));
+    record(encode(&replica.slice_after(None, usize::MAX)));
     let mut after = None;
     loop {
         let slice = replica.slice_after(after.as_ref(), 300);
-        say(encode(&slice));
+        record(encode(&slice));
         match slice.extent {
             crate::Extent::Range { until: Some(until), .. } => after = Some(until),
             _ => break,
         }
     }
-    say(encode(&replica.promised()));
-    say(encode(&replica.promised_by_name()));
+    record(encode(&replica.transfer_context()));
+    record(encode(&replica.transfer_context_by_key()));
     let symbols = replica.sketch().symbols().iter();
-    say(encode(&symbols.map(|s| (s.sum.to_le_bytes(), s.check.to_le_bytes(), s.count)).collect::<Vec<_>>()));
+    record(encode(
+        &symbols.map(|s| (s.sum.to_le_bytes(), s.check.to_le_bytes(), s.count)).collect::<Vec<_>>(),
+    ));
     let keys: Vec<Key> = replica.store().range(..).map(|(key, _)| key.clone()).collect();
-    say(encode(&replica.slice_of(&keys, 3_000)));
+    record(encode(&replica.slice_of(&keys, 3_000)));
     for key in &keys {
-        say(format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), leases_of(replica, key)).into());
-        say(encode(&replica.version(key)));
+        record(
+            format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), leases_of(replica, key)).into(),
+        );
+        record(encode(&replica.version(key)));
     }
-    say(format!("{:?}", replica.lent_for_life().collect::<Vec<_>>()).into());
-    say(format!("{:?}", replica.logged_after(0).collect::<Vec<_>>()).into());
+    record(format!("{:?}", replica.ephemeral_leases().collect::<Vec<_>>()).into());
+    record(format!("{:?}", replica.logged_after(0).collect::<Vec<_>>()).into());
     for writer in 1..=5 {
-        say(encode(&replica.entries(replica_id(writer), 3..=40).collect::<Vec<_>>()));
+        record(encode(&replica.entries(replica_id(writer), 3..=40).collect::<Vec<_>>()));
     }
-    let crate::Checkpoint { position, clock, digest, doomed, cells, .. } = replica.checkpoint();
-    say(encode(&(position, clock, digest, doomed, cells)));
-    Digest::of("all that is said", &said)
+    let crate::Checkpoint { position, clock, digest, pending_removals, cells, .. } = replica.checkpoint();
+    record(encode(&(position, clock, digest, pending_removals, cells)));
+    Digest::of("all that is said", &fingerprint)
 }
 
 #[test]
@@ -108,15 +112,15 @@ fn digests_and_messages_are_unchanged() {
     let (mut world, changes) = history();
     let encoded = encode(&world.entries);
     assert!(world.entries.len() > 200);
-    let short = |r: &mut Replica| said(r).to_string()[..16].to_owned();
+    let short = |r: &mut Replica| fingerprint(r).to_string()[..16].to_owned();
     let before: Vec<String> = world.replicas.iter_mut().map(short).collect();
-    let doomed: Vec<usize> = world.replicas.iter().map(Replica::doomed).collect();
+    let pending_removals: Vec<usize> = world.replicas.iter().map(Replica::pending_removals).collect();
     world.converge();
     let after: Vec<String> = world.replicas.iter_mut().map(short).collect();
     let digest = world.replicas[0].digest().to_string();
-    let told = Digest::of("changes", format!("{changes:?}").as_bytes()).to_string();
+    let changes_digest = Digest::of("changes", format!("{changes:?}").as_bytes()).to_string();
     let entries = Digest::of("entries", &encoded).to_string();
-    assert!(doomed.iter().sum::<usize>() > 10, "{doomed:?}");
+    assert!(pending_removals.iter().sum::<usize>() > 10, "{pending_removals:?}");
     let pinned = [
         "44a56305e417c5a6 fc2541320f15c235 231787e35fd6c8ef 3a93e424c26645e8 fc1d0cd87b27aa2f",
         "c0133f850710f07d 39df54ca3e34aaee 294118e46c7e700f e1c48029e849ee98 104ef7492471eb8c",
@@ -124,5 +128,5 @@ fn digests_and_messages_are_unchanged() {
         "d6eef4a7ed738e6d515f40719dc173b7",
         "1eeee0f85abaecdc2f0eabf7a29211eb",
     ];
-    assert_eq!([before.join(" "), after.join(" "), entries, told, digest], pinned);
+    assert_eq!([before.join(" "), after.join(" "), entries, changes_digest, digest], pinned);
 }

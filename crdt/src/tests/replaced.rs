@@ -1,7 +1,7 @@
 //! What a malicious peer's cells would take away, as it is saved before.
 
 use super::world::*;
-use crate::{Dot, Extent, Hlc, Op, Part, Promise, Read, Replaced, Replica, Row, Run, Slice, Term};
+use crate::{Dot, Extent, Hlc, Op, Part, Read, Replaced, Replica, Row, Run, Slice, Term, TransferContext};
 
 /// A replica that has received these writes, each by a replica of its own.
 fn replica(ops: &[Op]) -> Replica {
@@ -17,11 +17,11 @@ fn replica(ops: &[Op]) -> Replica {
 fn lost(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
     clock.insert(later());
-    replica.promise(Promise { clock, ..Promise::default() });
+    replica.begin_transfer(TransferContext { clock, ..TransferContext::default() });
     let parts = parts(replica.store().parts_of(&key("k")).collect());
     let slice = Slice { extent: Extent::Range { after: None, until: None }, cells: vec![(key("k"), parts)] };
     assert_eq!(replica.admit_slice(&slice), Ok(()));
-    let replaced = replica.replaced_by(&Row::Joined(slice.clone()));
+    let replaced = replica.replaced_by(&Row::Slice(slice.clone()));
     replica.join(&slice);
     replaced
 }
@@ -77,7 +77,7 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
 
 #[test]
 fn what_lasts_as_long_as_a_process_leaves_the_rest_to_be_saved() {
-    let for_life = lend(Term::Life, add("k", "passing"));
+    let for_life = with_lease(Term::Ephemeral, add("k", "passing"));
     let mut set_of_two = replica(&[add("k", "stays"), for_life.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| set_of_two.set_present(id.node, Some(id.generation)));
@@ -94,7 +94,7 @@ fn what_lasts_as_long_as_a_process_leaves_the_rest_to_be_saved() {
 
 #[test]
 fn a_saved_value_has_the_end_of_its_own_lease() {
-    let mut replica = replica(&[lend(Term::Ms(5_000), set("k", "v"))]);
+    let mut replica = replica(&[with_lease(Term::Ms(5_000), set("k", "v"))]);
     let replaced = lost(&mut replica, |_| Vec::new());
     assert_eq!(
         replaced[0].expiries[0].lease,

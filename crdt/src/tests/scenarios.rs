@@ -1,7 +1,7 @@
 //! The guarantees of each type, as scenarios.
 
 use super::world::*;
-use crate::{Change, Effect, Entry, Kind, OpError, Read, Replica, Staged, Term, What};
+use crate::{Change, ChangeKind, Effect, Entry, Kind, OpError, Read, Replica, Staged, Term};
 use chinwag_base::limits::{BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Value};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ fn total(world: &World, at: usize, k: &str) -> Option<i128> {
     }
 }
 
-fn what(world: &mut World, entry: &Arc<Entry>, to: usize) -> What {
+fn what(world: &mut World, entry: &Arc<Entry>, to: usize) -> ChangeKind {
     assert_eq!(world.replicas[to].stage_remote((**entry).clone(), NOON), Staged::New);
     let changes: Vec<Change> = world.replicas[to].commit();
     assert_eq!((changes.len(), changes[0].dot, changes[0].local), (1, Some(entry.dot), false));
@@ -51,9 +51,9 @@ fn concurrent_writes_all_survive_and_the_later_one_is_shown() {
     let early = world.write(0, set("k", "early")).unwrap();
     let late = world.write(1, set("k", "late")).unwrap();
     let seen = what(&mut world, &late, 0);
-    assert_eq!(seen, What::Set { value: value("late"), was: vec![], concurrent: true, shown: true });
+    assert_eq!(seen, ChangeKind::Set { value: value("late"), was: vec![], concurrent: true, shown: true });
     let seen = what(&mut world, &early, 1);
-    assert_eq!(seen, What::Set { value: value("early"), was: vec![], concurrent: true, shown: false });
+    assert_eq!(seen, ChangeKind::Set { value: value("early"), was: vec![], concurrent: true, shown: false });
     let Some(Read::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else { panic!() };
     assert_eq!(shown, value("late"));
     assert_eq!(siblings.iter().map(|s| s.dot).collect::<Vec<_>>(), [late.dot, early.dot]);
@@ -61,7 +61,7 @@ fn concurrent_writes_all_survive_and_the_later_one_is_shown() {
     let settled = world.write(0, set("k", "settled")).unwrap();
     let seen = what(&mut world, &settled, 1);
     let was = vec![value("early"), value("late")];
-    assert_eq!(seen, What::Set { value: value("settled"), was, concurrent: false, shown: true });
+    assert_eq!(seen, ChangeKind::Set { value: value("settled"), was, concurrent: false, shown: true });
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_write_beats_a_concurrent_delete() {
     world.write(0, set("k", "new")).unwrap();
     let delete = world.write(1, delete("k", None)).unwrap();
     assert_eq!(world.replicas[1].get(&key("k")), None);
-    assert_eq!(what(&mut world, &delete, 0), What::NoEffect);
+    assert_eq!(what(&mut world, &delete, 0), ChangeKind::NoEffect);
     world.converge();
     for at in 0..2 {
         assert_eq!(shown(&world, at, "k").as_deref(), Some("new"));
@@ -93,7 +93,7 @@ fn deletes_leave_nothing() {
     world.write(0, delete("things", Some(Kind::Set))).unwrap();
     world.converge();
     for replica in &world.replicas {
-        assert_eq!((replica.len(), replica.digest(), replica.doomed()), (0, Digest::EMPTY, 0));
+        assert_eq!((replica.len(), replica.digest(), replica.pending_removals()), (0, Digest::EMPTY, 0));
         assert_eq!(replica.keys().count(), 0);
     }
 }
@@ -115,11 +115,11 @@ fn removals_of_a_doomed_entry_are_applied() {
     let Some(Read::Register { siblings, .. }) = world.replicas[2].get(&key("k")) else { panic!() };
     assert_eq!(siblings.len(), 2, "no received entry replaces Z");
     assert!(!world.replicas[2].clock().covers(a.dot), "the clock does not cover what has not come");
-    assert_eq!(world.replicas[2].doomed(), 1);
+    assert_eq!(world.replicas[2].pending_removals(), 1);
 
     let seen = what(&mut world, &a, 2);
-    assert_eq!(seen, What::Deleted { kind: Kind::Register, was: vec![value("z")], survives: true });
-    assert_eq!(world.replicas[2].doomed(), 0);
+    assert_eq!(seen, ChangeKind::Deleted { kind: Kind::Register, was: vec![value("z")], survives: true });
+    assert_eq!(world.replicas[2].pending_removals(), 0);
     world.converge();
     for at in 0..3 {
         assert_eq!(shown(&world, at, "k").as_deref(), Some("b"));
@@ -142,8 +142,11 @@ fn a_doomed_entry_is_doomed_within_one_batch_too() {
     replica.stage_local(&[increment("k", 1)], NOON).unwrap();
     assert!(replica.get(&key("k")).is_none() && replica.clock().is_empty());
     let changes = replica.commit();
-    let whats: Vec<What> = changes.into_iter().map(|change| change.what).collect();
-    assert_eq!(whats, [What::NoEffect, What::NoEffect, What::Incremented { by: 1, total: 1 }]);
+    let whats: Vec<ChangeKind> = changes.into_iter().map(|change| change.what).collect();
+    assert_eq!(
+        whats,
+        [ChangeKind::NoEffect, ChangeKind::NoEffect, ChangeKind::Incremented { by: 1, total: 1 }]
+    );
 }
 
 #[test]
@@ -153,13 +156,13 @@ fn add_wins() {
     world.converge();
     let removed = world.write(0, remove("s", "apple")).unwrap();
     let again = world.write(1, add("s", "apple")).unwrap();
-    assert_eq!(what(&mut world, &again, 0), What::Added { element: value("apple") });
-    assert_eq!(what(&mut world, &removed, 1), What::NoEffect);
+    assert_eq!(what(&mut world, &again, 0), ChangeKind::Added { element: value("apple") });
+    assert_eq!(what(&mut world, &removed, 1), ChangeKind::NoEffect);
     for at in 0..2 {
         assert_eq!(world.replicas[at].get(&key("s")), Some(Read::Set(vec![value("apple")])));
     }
     let removed = world.write(0, remove("s", "apple")).unwrap();
-    assert_eq!(what(&mut world, &removed, 1), What::Removed { element: value("apple") });
+    assert_eq!(what(&mut world, &removed, 1), ChangeKind::Removed { element: value("apple") });
     assert_eq!(world.replicas[1].get(&key("s")), None);
 }
 
@@ -172,17 +175,17 @@ fn enable_wins() {
         replica.commit()[0].what.clone()
     };
     let on = world.write(0, enable("f")).unwrap();
-    assert_eq!(what(&mut world, &on, 1), What::Enabled);
+    assert_eq!(what(&mut world, &on, 1), ChangeKind::Enabled);
     // One replica disables it while the other confirms it.
     let off = world.write(0, disable("f")).unwrap();
     let again = world.write(1, enable("f")).unwrap();
-    assert_eq!(what(&mut world, &again, 0), What::Enabled);
-    assert_eq!(what(&mut world, &off, 1), What::NoEffect);
+    assert_eq!(what(&mut world, &again, 0), ChangeKind::Enabled);
+    assert_eq!(what(&mut world, &off, 1), ChangeKind::NoEffect);
     world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(Read::Flag)));
     // Both disable it: nothing is left, not even a kind.
     let (one, other) = (world.write(0, disable("f")).unwrap(), world.write(1, disable("f")).unwrap());
-    assert_eq!(what(&mut world, &one, 1), What::NoEffect);
-    assert_eq!(what(&mut world, &other, 0), What::NoEffect);
+    assert_eq!(what(&mut world, &one, 1), ChangeKind::NoEffect);
+    assert_eq!(what(&mut world, &other, 0), ChangeKind::NoEffect);
     assert!(world.replicas.iter().all(|replica| replica.is_empty() && replica.state_bytes() == 0));
     assert_eq!(world.write(0, disable("f")), Err(OpError::NoSuchKey { key: key("f") }));
     world.write(0, set("f", "a register now")).unwrap();
@@ -301,7 +304,7 @@ fn at(world: &World, at: usize) -> Option<String> {
 #[test]
 fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
     let mut world = World::new(2);
-    let entry = world.write(0, lend(Term::Ms(5_000), set("k", "lent"))).unwrap();
+    let entry = world.write(0, with_lease(Term::Ms(5_000), set("k", "lent"))).unwrap();
     assert!(world.deliver(&entry, 1));
     let until = NOON.plus_ms(5_001);
     assert_eq!(world.replicas[1].next_expiry(), Some(until));
@@ -331,43 +334,43 @@ fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
 #[test]
 fn a_write_removes_hidden_content() {
     let mut world = World::new(2);
-    let lent = world.write(0, lend(Term::Ms(10), enable("k"))).unwrap();
-    world.deliver(&lent, 1);
+    let leased = world.write(0, with_lease(Term::Ms(10), enable("k"))).unwrap();
+    world.deliver(&leased, 1);
     world.replicas[1].pass_time(NOON.plus_ms(60_000));
     // Nothing is visible, so a counter may be written. On the other replica, whose clock is behind, the flag is still
     // on.
     let counted = world.write(1, increment("k", 3)).unwrap();
-    assert!(counted.removed.contains(lent.dot));
+    assert!(counted.removed.contains(leased.dot));
     assert_eq!(world.replicas[0].get(&key("k")), Some(Read::Flag));
     world.deliver(&counted, 0);
     assert!(world.replicas.iter().all(|replica| replica.get(&key("k")) == Some(Read::Counter(3))));
     // A new write replaces the lease: permanently, or with a new duration.
-    world.write(0, lend(Term::Ms(10), set("r", "lent"))).unwrap();
+    world.write(0, with_lease(Term::Ms(10), set("r", "lent"))).unwrap();
     world.write(0, set("r", "kept")).unwrap();
     assert_eq!(world.replicas[0].next_expiry(), None);
     for op in [increment("k", 1), delete("k", None), remove("k", "x")] {
-        assert!(world.write(0, lend(Term::Life, op)).is_err());
+        assert!(world.write(0, with_lease(Term::Ephemeral, op)).is_err());
     }
     assert_eq!(
-        world.write(0, lend(Term::Life, increment("k", 1))),
-        Err(OpError::NotForATime { key: key("k") })
+        world.write(0, with_lease(Term::Ephemeral, increment("k", 1))),
+        Err(OpError::NotLeasable { key: key("k") })
     );
 }
 
 #[test]
 fn a_value_bound_to_a_process_life_is_visible_while_its_writer_is_a_member() {
     let mut world = World::new(2);
-    let entry = world.write(0, lend(Term::Life, set("k", "here"))).unwrap();
-    let life = entry.dot.replica.generation;
+    let entry = world.write(0, with_lease(Term::Ephemeral, set("k", "here"))).unwrap();
+    let generation = entry.dot.replica.generation;
     assert_eq!(at(&world, 0).as_deref(), Some("here"), "a writer is there for itself");
     world.deliver(&entry, 1);
     assert_eq!(at(&world, 1), None, "not known to be a member");
-    world.replicas[1].set_present(entry.dot.replica.node, Some(life));
+    world.replicas[1].set_present(entry.dot.replica.node, Some(generation));
     assert_eq!(at(&world, 1).as_deref(), Some("here"));
     assert_eq!(leases_of(&world.replicas[1], &key("k")), (None, true));
     world.replicas[1].set_present(entry.dot.replica.node, None);
     assert_eq!(at(&world, 1), None);
-    let next = chinwag_base::Generation::new(life.get() + 1);
+    let next = chinwag_base::Generation::new(generation.get() + 1);
     world.replicas[1].set_present(entry.dot.replica.node, Some(next));
     assert_eq!(at(&world, 1), None, "another life of the same node");
     let own = entry.dot.replica.node;
@@ -384,7 +387,7 @@ fn deleting_a_set_removes_the_elements_that_it_has_seen() {
     let cleared = world.write(0, delete("s", None)).unwrap();
     world.write(1, add("s", "c")).unwrap();
     let was = vec![value("a"), value("b")];
-    assert_eq!(what(&mut world, &cleared, 1), What::Deleted { kind: Kind::Set, was, survives: true });
+    assert_eq!(what(&mut world, &cleared, 1), ChangeKind::Deleted { kind: Kind::Set, was, survives: true });
     world.converge();
     assert_eq!(world.replicas[0].get(&key("s")), Some(Read::Set(vec![value("c")])));
     assert_eq!(world.replicas[0].set_len(&key("s")), 1);
@@ -405,8 +408,8 @@ fn a_reset_removes_what_it_has_seen_and_counters_are_exact() {
     let reset = world.write(0, delete("visits", None)).unwrap();
     assert_eq!(world.replicas[0].get(&key("visits")), None);
     let late = world.write(1, increment("visits", 5)).unwrap();
-    assert_eq!(what(&mut world, &reset, 1), What::Reset { taken: 27, total: 5 });
-    assert_eq!(what(&mut world, &late, 0), What::Incremented { by: 5, total: 5 });
+    assert_eq!(what(&mut world, &reset, 1), ChangeKind::Reset { taken: 27, total: 5 });
+    assert_eq!(what(&mut world, &late, 0), ChangeKind::Incremented { by: 5, total: 5 });
     world.write(0, increment("visits", i64::MAX)).unwrap();
     world.write(2, increment("visits", i64::MIN)).unwrap();
     world.converge();
@@ -422,9 +425,9 @@ fn a_reset_starts_a_new_run_and_old_entries_change_nothing() {
     let reset = world.write(0, delete("n", None)).unwrap();
     let new = world.write(0, increment("n", 2)).unwrap();
     assert!(matches!(new.effect, Effect::Count { run } if run.start == new.dot.counter && run.plus == 2));
-    assert_eq!(what(&mut world, &new, 1), What::Incremented { by: 2, total: 2 });
-    assert_eq!(what(&mut world, &old, 1), What::NoEffect);
-    assert_eq!(what(&mut world, &reset, 1), What::NoEffect);
+    assert_eq!(what(&mut world, &new, 1), ChangeKind::Incremented { by: 2, total: 2 });
+    assert_eq!(what(&mut world, &old, 1), ChangeKind::NoEffect);
+    assert_eq!(what(&mut world, &reset, 1), ChangeKind::NoEffect);
     assert_eq!(state(&world.replicas[0]), state(&world.replicas[1]));
 }
 
@@ -612,7 +615,7 @@ fn a_failed_batch_leaves_what_was_staged_before_it() {
 
 #[test]
 fn memory_depends_on_the_length_of_keys() {
-    let room = |name: &str| {
+    let remaining = |name: &str| {
         let mut world = World::new(1);
         world.write(0, set(name, "v")).unwrap();
         let taken = world.replicas[0].state_bytes();
@@ -620,5 +623,5 @@ fn memory_depends_on_the_length_of_keys() {
         assert_eq!(world.replicas[0].state_bytes(), 0, "and gives it back");
         taken
     };
-    assert_eq!(room(&"k".repeat(500)) - room("k"), 499);
+    assert_eq!(remaining(&"k".repeat(500)) - remaining("k"), 499);
 }

@@ -1,9 +1,9 @@
 //! Whole cells have the same effect as the entries that led to them, even if the session is split, delayed, abandoned
 //! or interrupted by a restart. And a checkpoint plus the later rows equals the original state.
 
-use super::laws::{counter, elements, every_kind, fields, flag, lent, register};
+use super::laws::{counter, elements, every_kind, fields, flag, leased, register};
 use super::world::*;
-use crate::{Checkpoint, Clock, Dot, Extent, Op, Part, Place, Replica, Row, Slice, Staged};
+use crate::{Checkpoint, Clock, Cursor, Dot, Extent, Op, Part, Replica, Row, Slice, Staged};
 use chinwag_base::{Digest, Key};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -28,16 +28,16 @@ enum Step {
 }
 
 fn steps(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<Step>> {
-    let who = || 0..usize::from(REPLICAS);
+    let replica = || 0..usize::from(REPLICAS);
     let step = prop_oneof![
-        12 => (who(), op).prop_map(|(at, op)| Step::Write(at, op)),
-        4 => (who(), who(), any::<u64>()).prop_map(|(from, to, bits)| Step::Send(from, to, bits)),
-        4 => (who(), who()).prop_map(|(to, from)| Step::Open(to, from)),
-        12 => (who(), who(), 1_usize..400).prop_map(|(to, from, bytes)| Step::Slice(to, from, bytes)),
-        1 => who().prop_map(Step::Break),
-        2 => who().prop_map(Step::Checkpoint),
-        2 => (who(), any::<bool>()).prop_map(|(at, cut)| Step::Restart(at, cut)),
-        2 => who().prop_map(Step::DropFloors),
+        12 => (replica(), op).prop_map(|(at, op)| Step::Write(at, op)),
+        4 => (replica(), replica(), any::<u64>()).prop_map(|(from, to, bits)| Step::Send(from, to, bits)),
+        4 => (replica(), replica()).prop_map(|(to, from)| Step::Open(to, from)),
+        12 => (replica(), replica(), 1_usize..400).prop_map(|(to, from, bytes)| Step::Slice(to, from, bytes)),
+        1 => replica().prop_map(Step::Break),
+        2 => replica().prop_map(Step::Checkpoint),
+        2 => (replica(), any::<bool>()).prop_map(|(at, cut)| Step::Restart(at, cut)),
+        2 => replica().prop_map(Step::DropFloors),
     ];
     vec(step, 1..60)
 }
@@ -50,14 +50,14 @@ struct Disk {
     cells: BTreeMap<Key, Vec<Part>>,
 }
 
-struct Lives {
+struct Cluster {
     world: World,
     disks: Vec<Disk>,
 }
 
-impl Lives {
+impl Cluster {
     fn new() -> Self {
-        Lives { world: World::new(REPLICAS), disks: (0..REPLICAS).map(|_| Disk::default()).collect() }
+        Cluster { world: World::new(REPLICAS), disks: (0..REPLICAS).map(|_| Disk::default()).collect() }
     }
 
     fn log(&mut self, at: usize, row: Row) {
@@ -73,7 +73,7 @@ impl Lives {
                 self.world.replicas[to].commit();
                 self.log(to, Row::Bundle(Arc::new(entry.into())));
             }
-            Staged::Duplicate | Staged::Promised => {}
+            Staged::Duplicate | Staged::InTransfer => {}
             Staged::Refused(why) => panic!("{entry:?} was refused: {why}"),
         }
     }
@@ -92,11 +92,11 @@ impl Lives {
     }
 
     fn open(&mut self, to: usize, from: usize) {
-        let promise = self.world.replicas[from].promised();
+        let context = self.world.replicas[from].transfer_context();
         if to != from && self.world.replicas[to].session().is_none() {
-            assert_eq!(self.world.replicas[to].admit_promise(&promise, |_| true), Ok(()));
-            self.world.replicas[to].promise(promise.clone());
-            self.log(to, Row::Promised(promise));
+            assert_eq!(self.world.replicas[to].admit_context(&context, |_| true), Ok(()));
+            self.world.replicas[to].begin_transfer(context.clone());
+            self.log(to, Row::TransferBegun(context));
         }
     }
 
@@ -111,10 +111,10 @@ impl Lives {
         let is_last = matches!(&slice.extent, Extent::Range { until: None, .. });
         assert_eq!(self.world.replicas[to].admit_slice(&slice), Ok(()));
         self.world.replicas[to].join(&slice);
-        self.log(to, Row::Joined(slice));
+        self.log(to, Row::Slice(slice));
         if is_last {
-            self.world.replicas[to].cover();
-            self.log(to, Row::Covered);
+            self.world.replicas[to].complete_transfer();
+            self.log(to, Row::TransferCompleted);
         }
     }
 
@@ -146,8 +146,8 @@ impl Lives {
         let alive = &self.world.replicas[at];
         // Floors dropped since may have returned: they are invisible.
         let shown = |replica: &Replica| {
-            let (reads, digest, clock, _, doomed) = state(replica);
-            (reads, digest, clock, doomed, replica.session().cloned())
+            let (reads, digest, clock, _, pending_removals) = state(replica);
+            (reads, digest, clock, pending_removals, replica.session().cloned())
         };
         assert_eq!(shown(&again), shown(alive));
         assert_eq!((again.clock(), again.position()), (alive.clock(), alive.position()));
@@ -179,8 +179,8 @@ impl Lives {
             Step::Open(to, from) => self.open(to, from),
             Step::Slice(to, from, bytes) => self.slice(to, from, bytes),
             Step::Break(at) => {
-                self.world.replicas[at].break_promise();
-                self.log(at, Row::Broken);
+                self.world.replicas[at].abort_transfer();
+                self.log(at, Row::TransferAborted);
             }
             Step::Checkpoint(at) => self.checkpoint(at),
             Step::Restart(at, cut) => self.restart(at, cut),
@@ -192,14 +192,14 @@ impl Lives {
 type Shown = (BTreeMap<Key, crate::Read>, Digest, Digest, usize);
 
 fn shown(replica: &Replica) -> Shown {
-    let (reads, digest, clock, _, doomed) = state(replica);
-    (reads, digest, clock, doomed)
+    let (reads, digest, clock, _, pending_removals) = state(replica);
+    (reads, digest, clock, pending_removals)
 }
 
 /// A replica that received exactly the entries that `replica` covers.
-fn by_entries(lives: &Lives, replica: &Replica) -> Replica {
+fn by_entries(cluster: &Cluster, replica: &Replica) -> Replica {
     let mut other = Replica::new(replica_id(9));
-    for entry in lives.world.entries.iter().filter(|entry| replica.clock().covers(entry.dot)) {
+    for entry in cluster.world.entries.iter().filter(|entry| replica.clock().covers(entry.dot)) {
         other.recover((**entry).clone());
     }
     other
@@ -207,25 +207,28 @@ fn by_entries(lives: &Lives, replica: &Replica) -> Replica {
 
 /// After the last session all replicas converge, some by cells and some by entries, to the state that the entries alone
 /// produce (which the other laws compare with the definition).
-fn cells_do_what_entries_do(steps: Vec<Step>) -> Result<(), TestCaseError> {
-    let mut lives = Lives::new();
+fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), TestCaseError> {
+    let mut cluster = Cluster::new();
     for step in steps {
-        lives.step(step);
-        lives.world.replicas.iter().for_each(|replica| drop(state(replica)));
+        cluster.step(step);
+        cluster.world.replicas.iter().for_each(|replica| drop(state(replica)));
     }
     // One replica receives the cells of all others.
     for from in [1, 2] {
-        lives.world.replicas[0].break_promise();
-        lives.open(0, from);
-        while lives.world.replicas[0].session().is_some() {
-            lives.slice(0, from, 100);
+        cluster.world.replicas[0].abort_transfer();
+        cluster.open(0, from);
+        while cluster.world.replicas[0].session().is_some() {
+            cluster.slice(0, from, 100);
         }
     }
-    prop_assert_eq!(shown(&lives.world.replicas[0]), shown(&by_entries(&lives, &lives.world.replicas[0])));
+    prop_assert_eq!(
+        shown(&cluster.world.replicas[0]),
+        shown(&by_entries(&cluster, &cluster.world.replicas[0]))
+    );
     for to in [1, 2] {
-        lives.world.replicas[to].break_promise();
-        lives.send(0, to, |_| true);
-        prop_assert_eq!(shown(&lives.world.replicas[to]), shown(&lives.world.replicas[0]));
+        cluster.world.replicas[to].abort_transfer();
+        cluster.send(0, to, |_| true);
+        prop_assert_eq!(shown(&cluster.world.replicas[to]), shown(&cluster.world.replicas[0]));
     }
     Ok(())
 }
@@ -237,8 +240,8 @@ macro_rules! laws {
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(256))]
                 #[test]
-                fn cells_do_what_entries_do(steps in steps($op)) {
-                    super::cells_do_what_entries_do(steps)?;
+                fn state_transfer_equals_applying_the_entries(steps in steps($op)) {
+                    super::state_transfer_equals_applying_the_entries(steps)?;
                 }
             }
         }
@@ -250,7 +253,7 @@ laws!(sets, elements());
 laws!(counters, counter());
 laws!(flags, flag());
 laws!(maps, fields());
-laws!(leases, lent());
+laws!(leases, leased());
 laws!(mixed, every_kind());
 
 fn write(replica: &mut Replica, op: Op) -> Arc<crate::Entry> {
@@ -267,9 +270,9 @@ fn take(to: &mut Replica, entry: &crate::Entry) -> Staged {
 }
 
 fn session(to: &mut Replica, from: &Replica) {
-    to.promise(from.promised());
+    to.begin_transfer(from.transfer_context());
     to.join(&from.slice_after(None, usize::MAX));
-    to.cover();
+    to.complete_transfer();
 }
 
 /// The reason for promises.
@@ -278,10 +281,10 @@ fn a_late_entry_does_not_restore_a_removed_value() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     let added = write(&mut a, set("k", "old"));
     let deleted = write(&mut a, delete("k", None));
-    b.promise(a.promised());
+    b.begin_transfer(a.transfer_context());
     b.join(&a.slice_after(None, usize::MAX));
-    assert_eq!(take(&mut b, &added), Staged::Promised);
-    b.cover();
+    assert_eq!(take(&mut b, &added), Staged::InTransfer);
+    b.complete_transfer();
     assert_eq!((take(&mut b, &added), take(&mut b, &deleted)), (Staged::Duplicate, Staged::Duplicate));
     assert_eq!((b.len(), b.digest()), (0, a.digest()));
 }
@@ -294,8 +297,8 @@ fn absence_counts_only_within_the_slice() {
         assert_eq!(take(&mut b, entry), Staged::New);
     }
     ["a", "b", "c", "d"].iter().for_each(|k| drop(write(&mut a, delete(k, None))));
-    b.promise(a.promised());
-    let (after, until) = (Some(Place::end_of(key("a"))), Some(Place::end_of(key("c"))));
+    b.begin_transfer(a.transfer_context());
+    let (after, until) = (Some(Cursor::end_of(key("a"))), Some(Cursor::end_of(key("c"))));
     let gone = b.join(&Slice { extent: Extent::Range { after, until }, cells: Vec::new() });
     assert_eq!(gone.len(), 2);
     assert_eq!(b.keys().map(|key| key.to_string()).collect::<Vec<_>>(), ["a", "d"]);
@@ -319,13 +322,13 @@ fn slices_of_any_size_contain_everything_once() {
         .collect();
     assert_eq!(all.len(), 80);
     for bytes in [1, 100, 333, 1_000, 5_000] {
-        let (mut after, mut told, mut slices) = (None, BTreeSet::new(), 0);
+        let (mut after, mut received, mut slices) = (None, BTreeSet::new(), 0);
         loop {
             let slice = a.slice_after(after.as_ref(), bytes);
             assert_eq!(slice.check(), Ok(()));
             slices += 1;
             for (key, parts) in &slice.cells {
-                assert!(parts.iter().all(|part| told.insert((key.clone(), part.id()))), "sent twice");
+                assert!(parts.iter().all(|part| received.insert((key.clone(), part.id()))), "sent twice");
             }
             let Extent::Range { until, .. } = slice.extent else { unreachable!() };
             after = until;
@@ -333,7 +336,7 @@ fn slices_of_any_size_contain_everything_once() {
                 break;
             }
         }
-        assert_eq!(told, all);
+        assert_eq!(received, all);
         assert!(slices > 1);
     }
     let (two, left) = a.slice_of(&[key("large"), key("key/001"), key("none")], 300);
@@ -353,16 +356,16 @@ fn a_session_after_a_lost_row_covers_nothing() {
     world.deliver(&first, 1);
     world.deliver(&second, 1);
     world.write(0, set("other", "x")).unwrap();
-    let promise = world.replicas[0].promised();
+    let context = world.replicas[0].transfer_context();
     let (slice, _) = world.replicas[0].slice_of([&key("other")], 10_000);
     let rows = |damaged: bool| {
         let second = if damaged { Row::Lost } else { Row::Bundle(Arc::new(second.clone().into())) };
         [
             Row::Bundle(Arc::new(first.clone().into())),
             second,
-            Row::Promised(promise.clone()),
-            Row::Joined(slice.clone()),
-            Row::Covered,
+            Row::TransferBegun(context.clone()),
+            Row::Slice(slice.clone()),
+            Row::TransferCompleted,
         ]
     };
     for damaged in [false, true] {
@@ -391,16 +394,16 @@ fn a_damaged_cell_is_repaired_and_not_sent() {
     checkpoint.damaged.insert(key("lost"));
     let mut again = Replica::new(replica_id(3));
     again.recover_checkpoint(checkpoint);
-    assert!(!again.is_whole());
+    assert!(!again.is_intact());
     assert_eq!(again.len(), 1);
     // A value that the cell had seen is removed by a write that arrives now, and stays removed.
     let overwritten = write(&mut b, set("lost", "z"));
     take(&mut again, &overwritten);
-    again.promise(a.promised());
+    again.begin_transfer(a.transfer_context());
     again.join(&a.slice_of(&[key("lost")], usize::MAX).0);
-    again.cover();
-    assert!(again.is_whole());
-    assert_eq!((again.digest(), again.doomed()), (b.digest(), 0));
+    again.complete_transfer();
+    assert!(again.is_intact());
+    assert_eq!((again.digest(), again.pending_removals()), (b.digest(), 0));
     assert_eq!(again.audit().faults, []);
 }
 
@@ -452,7 +455,7 @@ fn invalid_slices_are_refused() {
     let run = crate::Run { start: 3, last: 2, plus: 0, minus: 0 };
     assert_eq!(refused(keys(vec![("a", vec![share(Some(run), None)])])), Refusal::RunImpossible { run });
     let mut outside = keys(vec![("b", vec![element(2, 1)])]);
-    outside.extent = Extent::Range { after: None, until: Some(Place::end_of(key("a"))) };
+    outside.extent = Extent::Range { after: None, until: Some(Cursor::end_of(key("a"))) };
     assert_eq!(refused(outside), Refusal::SliceMalformed);
     assert_eq!(me.admit_slice(&keys(vec![("a", vec![element(2, 1)])])), Ok(()));
 }
@@ -470,24 +473,24 @@ fn the_cells_that_differ_are_found_and_named() {
     write(&mut a, delete("k100", None));
     write(&mut a, add("new", "e"));
     write(&mut b, set("own", "z"));
-    b.promise(a.promised());
+    b.begin_transfer(a.transfer_context());
     let mut decoder = Decoder::new(b.sketch());
     decoder.extend(&a.sketch().symbols()[..64]).unwrap();
     let difference = decoder.finish().unwrap();
     let ours: BTreeSet<u64> = difference.ours_only.into_iter().collect();
     let theirs: BTreeSet<u64> = difference.theirs_only.into_iter().collect();
-    let (mine, is_each) = b.keys_of(&ours);
-    assert!(is_each);
+    let (mine, all_found) = b.keys_of(&ours);
+    assert!(all_found);
     assert_eq!(mine, ["k007", "k100", "own"].map(key).into());
     // The sender changes one of them before the request arrives.
     write(&mut a, set("k007", "z"));
-    let (named, is_each) = a.keys_of(&theirs);
-    assert!(is_each);
+    let (named, all_found) = a.keys_of(&theirs);
+    assert!(all_found);
     assert_eq!(named, ["k007", "new"].map(key).into());
     assert_eq!(a.keys_of(&[1].into()), (BTreeSet::new(), false), "an unknown id");
     let keys: BTreeSet<Key> = mine.into_iter().chain(named).collect();
     b.join(&a.slice_of(&keys, usize::MAX).0);
-    b.cover();
+    b.complete_transfer();
     assert_eq!(b.get(&key("own")).unwrap(), reads(&b)[&key("own")]);
     // The sender's later write arrives as an entry for a cell that already contains it.
     let late = a.entry(Dot::new(replica_id(1), 504)).unwrap().clone();
@@ -507,10 +510,10 @@ fn a_promised_floor_resets_a_run_that_is_covered_here() {
     assert_eq!(a.drop_floors(|_| true), 1, "a covers all that it ever wrote");
     take(&mut b, &reset);
     take(&mut c, &counted);
-    c.promise(b.promised());
+    c.begin_transfer(b.transfer_context());
     assert!(a.clock().contains_all(b.clock()));
     c.join(&a.slice_after(None, usize::MAX));
-    c.cover();
+    c.complete_transfer();
     assert_eq!(c.clock(), a.clock());
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }
@@ -527,10 +530,10 @@ fn a_floor_is_promised_unless_all_of_its_run_is_covered() {
     take(&mut a, &reset);
     assert_eq!(a.drop_floors(|_| true), 1, "a covers all that it ever wrote");
     take(&mut c, &first);
-    c.promise(b.promised());
+    c.begin_transfer(b.transfer_context());
     assert!(a.clock().contains_all(b.clock()));
     c.join(&a.slice_after(None, usize::MAX));
-    c.cover();
+    c.complete_transfer();
     assert_eq!(c.clock(), a.clock());
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }

@@ -46,8 +46,8 @@ pub(crate) fn disable(k: &str) -> Op {
     Op::Disable { key: key(k) }
 }
 
-pub(crate) fn lend(term: Term, op: Op) -> Op {
-    Op::Lend { term, op: Box::new(op) }
+pub(crate) fn with_lease(term: Term, op: Op) -> Op {
+    Op::Leased { term, op: Box::new(op) }
 }
 
 pub(crate) fn delete(k: &str, kind: Option<Kind>) -> Op {
@@ -67,12 +67,12 @@ pub(crate) struct World {
 /// One write, as the reference definition sees it.
 struct Fact {
     key: Key,
-    brings: Brings,
+    content: Content,
     /// The dots that it removes: those visible to its replica at that moment and replaced by it.
-    kills: BTreeSet<Dot>,
+    removes: BTreeSet<Dot>,
 }
 
-enum Brings {
+enum Content {
     Value(Value, Hlc),
     Element(Value),
     Amount(i64),
@@ -80,14 +80,14 @@ enum Brings {
     Nothing,
 }
 
-impl Brings {
+impl Content {
     fn kind(&self) -> Option<Kind> {
         match self {
-            Brings::Value(..) => Some(Kind::Register),
-            Brings::Element(_) => Some(Kind::Set),
-            Brings::Amount(_) => Some(Kind::Counter),
-            Brings::On => Some(Kind::Flag),
-            Brings::Nothing => None,
+            Content::Value(..) => Some(Kind::Register),
+            Content::Element(_) => Some(Kind::Set),
+            Content::Amount(_) => Some(Kind::Counter),
+            Content::On => Some(Kind::Flag),
+            Content::Nothing => None,
         }
     }
 }
@@ -129,8 +129,8 @@ impl World {
                 self.fact(&Op::Delete { key, kind: Some(kind) }, entry, &known, &[])
             } else {
                 // Removes hidden content above or beneath.
-                let kills = entry.removed.iter().collect();
-                Fact { key: entry.key.clone(), brings: Brings::Nothing, kills }
+                let removes = entry.removed.iter().collect();
+                Fact { key: entry.key.clone(), content: Content::Nothing, removes }
             };
             self.facts.insert(dot, fact);
         }
@@ -139,27 +139,27 @@ impl World {
     }
 
     fn fact(&self, op: &Op, entry: &Entry, seen: &BTreeSet<Dot>, kinds: &[Kind]) -> Fact {
-        let brings = match op {
-            Op::Set { value, .. } => Brings::Value(value.clone(), entry.hlc),
-            Op::Add { element, .. } => Brings::Element(element.clone()),
-            Op::Increment { by, .. } => Brings::Amount(*by),
-            Op::Enable { .. } => Brings::On,
-            _ => Brings::Nothing,
+        let content = match op {
+            Op::Set { value, .. } => Content::Value(value.clone(), entry.hlc),
+            Op::Add { element, .. } => Content::Element(element.clone()),
+            Op::Increment { by, .. } => Content::Amount(*by),
+            Op::Enable { .. } => Content::On,
+            _ => Content::Nothing,
         };
-        let replaces = |other: &Brings| match op {
+        let replaces = |other: &Content| match op {
             Op::Set { .. } => other.kind() == Some(Kind::Register),
             Op::Enable { .. } | Op::Disable { .. } => other.kind() == Some(Kind::Flag),
             Op::Delete { kind, .. } => other.kind() == kind.or(kinds.first().copied()),
-            Op::Increment { .. } | Op::If { .. } | Op::Lend { .. } => false,
+            Op::Increment { .. } | Op::If { .. } | Op::Leased { .. } => false,
             Op::Add { element, .. } | Op::Remove { element, .. } => {
-                matches!(other, Brings::Element(other) if other == element)
+                matches!(other, Content::Element(other) if other == element)
             }
         };
         // It names the dots that are live for it. Dead ones are named by the writes that removed them.
-        let dead = self.killed(seen);
+        let dead = self.removed_by(seen);
         let same_key = |dot: &&Dot| self.facts[*dot].key == *op.key() && !dead.contains(*dot);
-        let kills = seen.iter().filter(same_key).filter(|dot| replaces(&self.facts[*dot].brings));
-        Fact { key: op.key().clone(), brings, kills: kills.copied().collect() }
+        let removes = seen.iter().filter(same_key).filter(|dot| replaces(&self.facts[*dot].content));
+        Fact { key: op.key().clone(), content, removes: removes.copied().collect() }
     }
 
     fn seen(&self, at: usize) -> BTreeSet<Dot> {
@@ -173,15 +173,16 @@ impl World {
         let seen = self.seen(at);
         let is_later = |dot: &Dot, than: &Dot| {
             let (a, b) = (&self.facts[dot], &self.facts[than]);
-            let both_count = a.brings.kind() == Some(Kind::Counter) && b.brings.kind() == Some(Kind::Counter);
+            let both_count =
+                a.content.kind() == Some(Kind::Counter) && b.content.kind() == Some(Kind::Counter);
             both_count && a.key == b.key && dot.replica == than.replica && dot.counter > than.counter
         };
         let is_known = |dot: &&Dot| seen.contains(*dot) || seen.iter().any(|later| is_later(later, dot));
         self.facts.keys().filter(is_known).copied().collect()
     }
 
-    fn killed(&self, seen: &BTreeSet<Dot>) -> BTreeSet<Dot> {
-        seen.iter().filter_map(|dot| self.facts.get(dot)).flat_map(|fact| &fact.kills).copied().collect()
+    fn removed_by(&self, seen: &BTreeSet<Dot>) -> BTreeSet<Dot> {
+        seen.iter().filter_map(|dot| self.facts.get(dot)).flat_map(|fact| &fact.removes).copied().collect()
     }
 
     /// Delivers one entry. Returns whether it was new.
@@ -189,7 +190,7 @@ impl World {
         let wall = NOON.plus_ms(self.now_ms + self.ahead_ms[to]);
         match self.replicas[to].stage_remote((**entry).clone(), wall) {
             Staged::New => assert_eq!(self.replicas[to].commit().len(), 1),
-            Staged::Duplicate | Staged::Promised => return false,
+            Staged::Duplicate | Staged::InTransfer => return false,
             Staged::Refused(why) => panic!("{entry:?} was refused: {why}"),
         }
         true
@@ -222,10 +223,10 @@ impl World {
     /// Entries of counters carry sums, so for counters it holds only on a replica with all entries.
     pub(crate) fn expected(&self, at: usize) -> BTreeMap<Key, Read> {
         let seen = self.seen(at);
-        let killed = self.killed(&seen);
+        let removed_by = self.removed_by(&seen);
         let mut cells: BTreeMap<Key, BTreeMap<Kind, Vec<Dot>>> = BTreeMap::new();
-        for &dot in seen.difference(&killed) {
-            if let Some(kind) = self.facts[&dot].brings.kind() {
+        for &dot in seen.difference(&removed_by) {
+            if let Some(kind) = self.facts[&dot].content.kind() {
                 cells.entry(self.facts[&dot].key.clone()).or_default().entry(kind).or_default().push(dot);
             }
         }
@@ -239,11 +240,11 @@ impl World {
     fn read(&self, kind: Kind, dots: &[Dot]) -> Read {
         let (mut siblings, mut elements, mut total) = (Vec::new(), BTreeSet::new(), 0);
         for &dot in dots {
-            match &self.facts[&dot].brings {
-                Brings::Value(value, hlc) => siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot }),
-                Brings::Element(element) => drop(elements.insert(element.clone())),
-                Brings::Amount(by) => total += i128::from(*by),
-                Brings::On | Brings::Nothing => {}
+            match &self.facts[&dot].content {
+                Content::Value(value, hlc) => siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot }),
+                Content::Element(element) => drop(elements.insert(element.clone())),
+                Content::Amount(by) => total += i128::from(*by),
+                Content::On | Content::Nothing => {}
             }
         }
         siblings.sort_by_key(|s| std::cmp::Reverse((s.hlc, s.dot)));
@@ -269,19 +270,25 @@ pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, Read> {
 /// Everything that replicas compare, after checking the derived data.
 pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, Read>, Digest, Digest, usize, usize) {
     assert_eq!(replica.audit().faults, []);
-    assert!(replica.store().terms().are_those_of(replica.store().range(..)));
-    (reads(replica), replica.digest(), replica.clock_digest(), replica.state_bytes(), replica.doomed())
+    assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
+    (
+        reads(replica),
+        replica.digest(),
+        replica.clock_digest(),
+        replica.state_bytes(),
+        replica.pending_removals(),
+    )
 }
 
 /// The first end among the visible leases under a key, and whether one of them is ephemeral.
 pub(crate) fn leases_of(replica: &Replica, key: &Key) -> (Option<WallTime>, bool) {
-    let (store, terms) = (replica.store(), replica.store().terms());
+    let (store, lease_index) = (replica.store(), replica.store().lease_index());
     let (mut ends, mut has_ephemeral) = (BTreeSet::new(), false);
     for (key, cell) in std::iter::once((key, store.cell(key))).chain(store.beneath(key)) {
-        for (dot, lease) in terms.shown(key, cell).leases() {
-            match terms.by_local_clock(dot, lease) {
+        for (dot, lease) in lease_index.shown(key, cell).leases() {
+            match lease_index.by_local_clock(dot, lease) {
                 Lease::Until { unix_ms, .. } => _ = ends.insert(WallTime::from_unix_ms(unix_ms)),
-                Lease::Life => has_ephemeral = true,
+                Lease::Ephemeral => has_ephemeral = true,
             }
         }
     }

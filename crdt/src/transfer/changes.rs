@@ -2,42 +2,42 @@
 
 use crate::Part;
 use crate::cell::Cell;
-use crate::{Change, Dot, Hlc, Kind, What};
+use crate::{Change, ChangeKind, Dot, Hlc, Kind};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
 
 /// The visible content before a join. Of a set, which may be large, only the affected elements.
-pub(crate) struct View {
+pub(crate) struct Snapshot {
     had_counter: bool,
     was_on: bool,
     elements: BTreeSet<Value>,
     total: i128,
 }
 
-impl View {
-    pub(crate) fn of(cell: &Cell, gone: &[Part], new: &[&Part]) -> Self {
+impl Snapshot {
+    pub(crate) fn of(cell: &Cell, removed: &[Part], new: &[&Part]) -> Self {
         let total = cell.counter().map_or(0, |counter| counter.total());
-        let elements = gone.iter().chain(new.iter().copied()).filter_map(|part| match part {
+        let elements = removed.iter().chain(new.iter().copied()).filter_map(|part| match part {
             Part::Element { element, .. } if cell.set()?.contains(element) => Some(element.clone()),
             _ => None,
         });
         let had_counter = cell.counter().is_some_and(|counter| counter.is_live());
-        View { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
+        Snapshot { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
     }
 
     /// The visible changes.
     pub(crate) fn changes(
         self,
         key: &Key,
-        gone: &[Part],
+        removed: &[Part],
         new: &[&Part],
         after: &Cell,
         changes: &mut Vec<Change>,
     ) {
-        let mut tell = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
+        let mut emit = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
             changes.push(Change { key: key.clone(), dot, hlc, what, local: false });
         };
-        let mut was: Vec<Value> = gone
+        let mut was: Vec<Value> = removed
             .iter()
             .filter_map(|part| match part {
                 Part::Sibling { value, .. } => Some(value.clone()),
@@ -49,17 +49,17 @@ impl View {
         for part in new {
             if let Part::Sibling { dot, hlc, value } = part {
                 has_new = true;
-                let what = What::Set {
+                let what = ChangeKind::Set {
                     value: value.clone(),
                     was: std::mem::take(&mut was),
                     concurrent: after.register.has_siblings(),
                     shown: winner == Some(*dot),
                 };
-                tell(what, Some(*dot), Some(*hlc));
+                emit(what, Some(*dot), Some(*hlc));
             }
         }
         if !was.is_empty() && !has_new {
-            tell(What::Deleted { kind: Kind::Register, was, survives: winner.is_some() }, None, None);
+            emit(ChangeKind::Deleted { kind: Kind::Register, was, survives: winner.is_some() }, None, None);
         }
         let is_in = |element: &Value| after.set().is_some_and(|set| set.contains(element));
         for part in new {
@@ -67,7 +67,7 @@ impl View {
                 && !self.elements.contains(element)
                 && is_in(element)
             {
-                tell(What::Added { element: element.clone() }, Some(*dot), None);
+                emit(ChangeKind::Added { element: element.clone() }, Some(*dot), None);
             }
         }
         let mut lost: Vec<Value> = self.elements.iter().filter(|element| !is_in(element)).cloned().collect();
@@ -75,32 +75,36 @@ impl View {
             0 => {}
             1 => {
                 if let Some(element) = lost.pop() {
-                    tell(What::Removed { element }, None, None);
+                    emit(ChangeKind::Removed { element }, None, None);
                 }
             }
             _ => {
                 let survives = after.set().is_some();
-                tell(What::Deleted { kind: Kind::Set, was: lost, survives }, None, None);
+                emit(ChangeKind::Deleted { kind: Kind::Set, was: lost, survives }, None, None);
             }
         }
         if self.was_on != after.is_on() {
             let new =
                 new.iter().find_map(|part| if let Part::Flag { dot } = part { Some(*dot) } else { None });
             match after.is_on() {
-                true => tell(What::Enabled, new, None),
+                true => emit(ChangeKind::Enabled, new, None),
                 false => {
-                    tell(What::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false }, None, None);
+                    emit(
+                        ChangeKind::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false },
+                        None,
+                        None,
+                    );
                 }
             }
         }
         let total = after.counter().map_or(0, |counter| counter.total());
         let is_live = after.counter().is_some_and(|counter| counter.is_live());
         if (self.had_counter, self.total) != (is_live, total) {
-            tell(
+            emit(
                 if is_live || !self.had_counter {
-                    What::Incremented { by: total.saturating_sub(self.total), total }
+                    ChangeKind::Incremented { by: total.saturating_sub(self.total), total }
                 } else {
-                    What::Reset { taken: self.total.saturating_sub(total), total }
+                    ChangeKind::Reset { taken: self.total.saturating_sub(total), total }
                 },
                 None,
                 None,

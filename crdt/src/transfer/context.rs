@@ -1,7 +1,7 @@
 //! A promise in pieces.
 //!
 //! A replica accepts more process lives and more markers than fit a frame or a row of the log, and a newcomer needs all of
-//! them. So a large [`Promise`] is sent and stored in pieces. Markers may be applied before the session opens, as after an
+//! them. So a large [`TransferContext`] is sent and stored in pieces. Markers may be applied before the session opens, as after an
 //! abandoned session. The clock counts only as a whole: a part of it could cover a removal but not the removed write, for
 //! which the promise has no marker.
 
@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 
 /// The context of a transfer of whole cells, which every sender covers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Promise {
+pub struct TransferContext {
     /// The clock of one replica at one moment. A sender may cover more.
     pub clock: Clock,
     /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
     /// covers more may have applied them meanwhile, so its cells no longer mention them.
-    pub doomed: Vec<(Dot, Key)>,
+    pub pending_removals: Vec<(Dot, Key)>,
     /// The same for counters: how far each replica's run has been reset, where the clock doesn't cover that much.
     pub floors: Vec<(Key, ReplicaId, Run)>,
 }
@@ -40,37 +40,40 @@ impl Clock {
     }
 }
 
-impl Promise {
+impl TransferContext {
     /// A cheap upper bound of its encoded size in bytes.
     pub fn weight(&self) -> usize {
-        let markers = self.doomed.iter().map(doomed_weight).chain(self.floors.iter().map(floor_weight));
+        let markers =
+            self.pending_removals.iter().map(removal_weight).chain(self.floors.iter().map(floor_weight));
         self.clock.weight() + markers.sum::<usize>()
     }
 
     /// Splits it into at least one piece of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
-    pub fn into_pieces(self) -> Vec<Promise> {
+    pub fn into_pieces(self) -> Vec<TransferContext> {
         if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];
         }
-        let Promise { clock, doomed, floors } = self;
-        let lives = clock.pieces().map(Promise::of_clock);
-        let doomed = groups(doomed, doomed_weight).map(|doomed| Promise { doomed, ..Promise::default() });
-        let floors = groups(floors, floor_weight).map(|floors| Promise { floors, ..Promise::default() });
-        doomed.chain(floors).chain(lives).collect()
+        let TransferContext { clock, pending_removals, floors } = self;
+        let clock_pieces = clock.pieces().map(TransferContext::of_clock);
+        let pending_removals = groups(pending_removals, removal_weight)
+            .map(|pending_removals| TransferContext { pending_removals, ..TransferContext::default() });
+        let floors = groups(floors, floor_weight)
+            .map(|floors| TransferContext { floors, ..TransferContext::default() });
+        pending_removals.chain(floors).chain(clock_pieces).collect()
     }
 
     /// A promise without markers.
-    pub fn of_clock(clock: Clock) -> Promise {
-        Promise { clock, ..Promise::default() }
+    pub fn of_clock(clock: Clock) -> TransferContext {
+        TransferContext { clock, ..TransferContext::default() }
     }
 
     /// Whether it has doomed dots or floors.
     pub fn has_markers(&self) -> bool {
-        !self.doomed.is_empty() || !self.floors.is_empty()
+        !self.pending_removals.is_empty() || !self.floors.is_empty()
     }
 }
 
-fn doomed_weight((_, key): &(Dot, Key)) -> usize {
+fn removal_weight((_, key): &(Dot, Key)) -> usize {
     REPLICA_BYTES + key.as_str().len()
 }
 

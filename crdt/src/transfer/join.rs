@@ -1,7 +1,7 @@
 //! Joining whole cells: how a [`Replica`](crate::Replica) receives state without its history.
 //!
-//! `Replica::promise` opens a session with a clock that all senders cover, `Replica::join` merges slices of the
-//! state, and `Replica::cover` ends the session once the whole state has been compared. Until then our own clock
+//! `Replica::begin_transfer` opens a session with a clock that all senders cover, `Replica::join` merges slices of the
+//! state, and `Replica::complete_transfer` ends the session once the whole state has been compared. Until then our own clock
 //! doesn't change: an abandoned session leaves cells that contain more than the clock covers, and the entries that
 //! arrive later find their effects already applied.
 //!
@@ -12,10 +12,10 @@
 //! never arrive, because the only disk with them is lost, replicas with equal clocks differ while one of them is
 //! unsettled; they too converge through whole cells.)
 
-use super::changes::View;
+use super::changes::Snapshot;
 use crate::counter::Share;
 use crate::store::CellStore;
-use crate::transfer::{Extent, Promise, Slice, keys_after};
+use crate::transfer::{Extent, Slice, TransferContext, keys_after};
 use crate::{Change, Clock, Dot, Part, PartId};
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,21 +28,21 @@ impl CellStore {
     }
 
     /// Applies the removals that come with a promise. Returns the visible changes.
-    pub(crate) fn expect(&mut self, promise: &Promise, ours: &Clock) -> Vec<Change> {
+    pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (dot, key) in &promise.doomed {
-            let gone: Vec<Part> = self.parts_of(key).filter(|part| part.dot() == Some(*dot)).collect();
+        for (dot, key) in &context.pending_removals {
+            let removed: Vec<Part> = self.parts_of(key).filter(|part| part.dot() == Some(*dot)).collect();
             if !self.has_seen(ours, key, *dot) {
-                self.doom(*dot, key);
+                self.add_pending_removal(*dot, key);
             }
-            self.exchange(key, &gone, &[], &mut changes);
+            self.replace_parts(key, &removed, &[], &mut changes);
         }
-        for &(ref key, replica, floor) in &promise.floors {
+        for &(ref key, replica, floor) in &context.floors {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
             if is_live || self.damaged().contains(key) || !ours.covers_run(replica, floor) {
                 let part = Part::Share { replica, run: None, floor: Some(floor) };
-                self.exchange(key, &[], &[&part], &mut changes);
+                self.replace_parts(key, &[], &[&part], &mut changes);
             }
         }
         self.settle();
@@ -59,12 +59,12 @@ impl CellStore {
         }
         let mut changes = Vec::new();
         for (key, parts) in cells {
-            let (gone, new) = self.compare(key, parts, &slice.extent, ours, theirs);
-            self.exchange(key, &gone, &new, &mut changes);
+            let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
+            self.replace_parts(key, &removed, &new, &mut changes);
             // A damaged cell is repaired once all its parts have arrived. They arrive in order, so the last one is enough.
             if self.damaged().contains(key) && slice.extent.has_end_of(key) {
                 self.repair(key);
-                self.forget_notes(ours);
+                self.drop_applied_removals(ours);
             }
         }
         self.settle();
@@ -98,7 +98,7 @@ impl CellStore {
         let runs: BTreeSet<ReplicaId> = parts.iter().filter_map(Part::has_run).collect();
 
         // Live here but removed there: absent although their clock covers it.
-        let has_gone = |part: &Part| match part {
+        let is_removed_there = |part: &Part| match part {
             // A floor without a run is for us to keep or drop. A run that they cover but don't have was reset there.
             Part::Share { replica, run: Some(run), .. } => {
                 !runs.contains(replica) && theirs.covers(Dot::new(*replica, run.last))
@@ -107,10 +107,10 @@ impl CellStore {
                 part.dot().is_some_and(|dot| ids.binary_search(&part.id()).is_err() && theirs.covers(dot))
             }
         };
-        let here: Vec<Part> = extent.parts_of(key, cell).collect();
-        let gone: Vec<Part> = here.iter().filter(|part| has_gone(part)).cloned().collect();
+        let our_parts: Vec<Part> = extent.parts_of(key, cell).collect();
+        let removed: Vec<Part> = our_parts.iter().filter(|part| is_removed_there(part)).cloned().collect();
         // Live there and not removed here.
-        let is_here = ids_of(&here);
+        let our_ids = ids_of(&our_parts);
         let is_new = |part: &&Part| match part {
             // If we have no run but cover theirs, it was reset here, even if its floor has been dropped. A floor may
             // have been dropped only if we cover everything that it resets.
@@ -122,38 +122,39 @@ impl CellStore {
                 }
             }
             part => part.dot().is_some_and(|dot| {
-                is_here.binary_search(&part.id()).is_err()
+                our_ids.binary_search(&part.id()).is_err()
                     && !we_cover(dot)
-                    && !self.doomed().contains(dot, key)
+                    && !self.pending_removals().contains(dot, key)
             }),
         };
         let new = parts.iter().filter(is_new).collect();
-        (gone, new)
+        (removed, new)
     }
 
     /// Removes parts from a cell and adds others, and records the visible changes.
-    fn exchange(&mut self, key: &Key, gone: &[Part], new: &[&Part], changes: &mut Vec<Change>) {
-        if gone.is_empty() && new.is_empty() {
+    fn replace_parts(&mut self, key: &Key, removed: &[Part], new: &[&Part], changes: &mut Vec<Change>) {
+        if removed.is_empty() && new.is_empty() {
             return;
         }
-        let before = View::of(self.cell(key), gone, new);
-        self.alter(key, |cell, account| {
-            gone.iter().for_each(|part| cell.take(part, account));
-            new.iter().for_each(|part| cell.insert(Part::clone(part), account));
+        let before = Snapshot::of(self.cell(key), removed, new);
+        self.alter(key, |cell, delta| {
+            removed.iter().for_each(|part| cell.take(part, delta));
+            new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
         });
-        before.changes(key, gone, new, self.cell(key), changes);
+        before.changes(key, removed, new, self.cell(key), changes);
         // An element or a flag may have a hidden dot and a visible one. The changes don't mention the loss of either.
-        if !self.terms().hidden(self.cell(key)).is_empty() {
-            self.terms_mut().toggle(key);
+        if !self.lease_index().hidden(self.cell(key)).is_empty() {
+            self.lease_index_mut().note_visibility_change(key);
         }
     }
 
     /// Drops the markers of dots whose removal the cells include.
-    pub(crate) fn forget_notes(&mut self, ours: &Clock) {
+    pub(crate) fn drop_applied_removals(&mut self, ours: &Clock) {
         let is_known = |(dot, key): &(Dot, &Key)| self.has_seen(ours, key, *dot);
-        let known: BTreeSet<Dot> = self.doomed().iter().filter(is_known).map(|(dot, _)| dot).collect();
+        let known: BTreeSet<Dot> =
+            self.pending_removals().iter().filter(is_known).map(|(dot, _)| dot).collect();
         for dot in known {
-            self.redeem(dot);
+            self.take_pending_removals(dot);
         }
     }
 
@@ -163,7 +164,7 @@ impl CellStore {
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();
         for &(ref key, replica) in &over {
             let share = Part::Share { replica, run: None, floor: None };
-            self.alter(key, |cell, account| cell.take(&share, account));
+            self.alter(key, |cell, delta| cell.take(&share, delta));
         }
         self.settle();
         over.len()

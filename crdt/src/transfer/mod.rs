@@ -15,7 +15,7 @@ mod join;
 mod replaced;
 mod send;
 
-pub use context::Promise;
+pub use context::TransferContext;
 pub use replaced::Replaced;
 
 use crate::{Cell, Clock, Part, PartId, Refusal};
@@ -26,7 +26,7 @@ use std::ops::Bound;
 
 /// A position in the order of all parts of all cells: after one part, or after all parts of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Cursor {
     /// The key.
     pub key: Key,
     /// The part; `None` for the end of the key.
@@ -41,9 +41,9 @@ pub enum Extent {
     /// Everything between two positions.
     Range {
         /// The start, exclusive; `None` for the first key.
-        after: Option<Place>,
+        after: Option<Cursor>,
         /// The end, inclusive; `None` for the last key.
-        until: Option<Place>,
+        until: Option<Cursor>,
     },
 }
 
@@ -66,18 +66,18 @@ pub struct Session {
     /// The clock that all senders cover.
     pub clock: Clock,
     /// The position up to which all cells have arrived, if they are sent by range.
-    pub done: Option<Place>,
+    pub done: Option<Cursor>,
 }
 
-impl Place {
+impl Cursor {
     /// The place after all of a key's parts.
     pub fn end_of(key: Key) -> Self {
-        Place { key, part: None }
+        Cursor { key, part: None }
     }
 
     /// Whether it is after another position.
-    pub fn is_beyond(&self, other: &Place) -> bool {
-        let end = |place: &Place| place.part.map_or((true, PartId::FIRST), |part| (false, part));
+    pub fn is_beyond(&self, other: &Cursor) -> bool {
+        let end = |cursor: &Cursor| cursor.part.map_or((true, PartId::FIRST), |part| (false, part));
         (&self.key, end(self)) > (&other.key, end(other))
     }
 
@@ -88,11 +88,11 @@ impl Place {
 }
 
 /// The keys that may have parts after a position.
-pub(crate) fn keys_after(after: Option<&Place>) -> (Bound<&Key>, Bound<&Key>) {
+pub(crate) fn keys_after(after: Option<&Cursor>) -> (Bound<&Key>, Bound<&Key>) {
     let from = match after {
         None => Bound::Unbounded,
-        Some(Place { key, part: None }) => Bound::Excluded(key),
-        Some(Place { key, part: Some(_) }) => Bound::Included(key),
+        Some(Cursor { key, part: None }) => Bound::Excluded(key),
+        Some(Cursor { key, part: Some(_) }) => Bound::Included(key),
     };
     (from, Bound::Unbounded)
 }
@@ -103,8 +103,8 @@ impl Extent {
         match self {
             Extent::Keys => true,
             Extent::Range { after, until } => {
-                !after.as_ref().is_some_and(|place| place.is_after(key, id))
-                    && until.as_ref().is_none_or(|place| place.is_after(key, id))
+                !after.as_ref().is_some_and(|cursor| cursor.is_after(key, id))
+                    && until.as_ref().is_none_or(|cursor| cursor.is_after(key, id))
             }
         }
     }
@@ -112,7 +112,7 @@ impl Extent {
     /// The parts of a key's cell within this range.
     pub(crate) fn parts_of<'a>(&'a self, key: &'a Key, cell: &'a Cell) -> impl Iterator<Item = Part> + 'a {
         let after = match self {
-            Extent::Range { after: Some(place), .. } if place.key == *key => place.part,
+            Extent::Range { after: Some(cursor), .. } if cursor.key == *key => cursor.part,
             _ => None,
         };
         // Stops after the last part in the range, without scanning the rest.
@@ -123,11 +123,11 @@ impl Extent {
 
     /// Whether it includes the end of a key's cell.
     pub(crate) fn has_end_of(&self, key: &Key) -> bool {
-        let is_end = |place: &Place| place.key == *key && place.part.is_none();
+        let is_end = |cursor: &Cursor| cursor.key == *key && cursor.part.is_none();
         match self {
             Extent::Keys => true,
             Extent::Range { until, .. } => {
-                self.has_key(key) && until.as_ref().is_none_or(|place| *key < place.key || is_end(place))
+                self.has_key(key) && until.as_ref().is_none_or(|cursor| *key < cursor.key || is_end(cursor))
             }
         }
     }
@@ -137,10 +137,10 @@ impl Extent {
         match self {
             Extent::Keys => true,
             Extent::Range { after, until } => {
-                after.as_ref().is_none_or(|place| match place.part {
-                    None => *key > place.key,
-                    Some(_) => *key >= place.key,
-                }) && until.as_ref().is_none_or(|place| *key <= place.key)
+                after.as_ref().is_none_or(|cursor| match cursor.part {
+                    None => *key > cursor.key,
+                    Some(_) => *key >= cursor.key,
+                }) && until.as_ref().is_none_or(|cursor| *key <= cursor.key)
             }
         }
     }
@@ -152,7 +152,7 @@ impl Slice {
         let cell = |(key, parts): &(Key, Vec<Part>)| {
             CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>()
         };
-        2 * PLACE_BYTES_MAX + self.cells.iter().map(cell).sum::<usize>()
+        2 * CURSOR_BYTES_MAX + self.cells.iter().map(cell).sum::<usize>()
     }
 
     /// Checks the slice by itself.
@@ -180,4 +180,4 @@ impl Slice {
 pub(crate) const CELL_HEAD_BYTES: usize = 2 * crate::dots::NUMBER_BYTES;
 /// Maximum encoded size of a position.
 ///
-const PLACE_BYTES_MAX: usize = chinwag_base::limits::KEY_BYTES_MAX + 64;
+const CURSOR_BYTES_MAX: usize = chinwag_base::limits::KEY_BYTES_MAX + 64;

@@ -4,8 +4,8 @@
 //! removed, so that a peer that leaves cells out deletes them here. Therefore the values that a [`Row`] would take away are
 //! known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the caller can save them first.
 
-use crate::account::Account;
 use crate::counter::{Counter, Share};
+use crate::delta::CellDelta;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, keys_after};
 use crate::{Cell, Clock, Expiry, Kind, Part, PartId, Read, Row, expiry};
@@ -30,27 +30,31 @@ impl CellStore {
     pub(crate) fn replaced_by(&self, row: &Row, ours: &Clock, session: Option<&Session>) -> Vec<Replaced> {
         let mut replaced = Vec::new();
         match row {
-            Row::Joined(slice) => {
+            Row::Slice(slice) => {
                 if let Some(session) = session {
                     self.replaced_by_slice(slice, ours, &session.clock, &mut replaced);
                 }
             }
-            Row::Promised(promise) | Row::Piece(promise) => {
+            Row::TransferBegun(context) | Row::ContextPiece(context) => {
                 let mut cells: BTreeMap<&Key, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
-                for (dot, key) in &promise.doomed {
+                for (dot, key) in &context.pending_removals {
                     let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));
                     cells.entry(key).or_default().0.extend(parts);
                 }
-                for (key, replica, floor) in &promise.floors {
+                for (key, replica, floor) in &context.floors {
                     let floor = Part::Share { replica: *replica, run: None, floor: Some(*floor) };
                     cells.entry(key).or_default().1.push(floor);
                 }
-                for (key, (gone, new)) in cells {
+                for (key, (removed, new)) in cells {
                     let new: Vec<&Part> = new.iter().collect();
-                    self.note_replaced(key, self.cell(key), &gone, &new, &mut replaced);
+                    self.note_replaced(key, self.cell(key), &removed, &new, &mut replaced);
                 }
             }
-            Row::Bundle(_) | Row::Covered | Row::Broken | Row::Forsaken | Row::Lost => {}
+            Row::Bundle(_)
+            | Row::TransferCompleted
+            | Row::TransferAborted
+            | Row::DamageAccepted
+            | Row::Lost => {}
         }
         replaced
     }
@@ -65,8 +69,8 @@ impl CellStore {
             {
                 return;
             }
-            let (gone, new) = self.compare(key, parts, &slice.extent, ours, theirs);
-            self.note_replaced(key, cell, &gone, &new, replaced);
+            let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
+            self.note_replaced(key, cell, &removed, &new, replaced);
         };
         match &slice.extent {
             Extent::Keys => {
@@ -76,10 +80,11 @@ impl CellStore {
                 let is_within = |key: &Key| until.as_ref().is_none_or(|until| *key <= until.key);
                 let cells = self.range(keys_after(after.as_ref()));
                 // Both are sorted by key.
-                let mut told = slice.cells.iter().peekable();
+                let mut theirs_by_key = slice.cells.iter().peekable();
                 for (key, cell) in cells.take_while(|(key, _)| is_within(key)) {
-                    while told.next_if(|(other, _)| other < key).is_some() {}
-                    let parts = told.next_if(|(other, _)| other == key).map_or(&[][..], |(_, parts)| parts);
+                    while theirs_by_key.next_if(|(other, _)| other < key).is_some() {}
+                    let parts =
+                        theirs_by_key.next_if(|(other, _)| other == key).map_or(&[][..], |(_, parts)| parts);
                     compare(key, cell, parts);
                 }
             }
@@ -90,29 +95,29 @@ impl CellStore {
         &self,
         key: &Key,
         cell: &Cell,
-        gone: &[Part],
+        removed: &[Part],
         new: &[&Part],
         replaced: &mut Vec<Replaced>,
     ) {
         let is_share = |part: &&Part| matches!(part, Part::Share { .. });
-        if gone.is_empty() && !new.iter().any(is_share) {
+        if removed.is_empty() && !new.iter().any(is_share) {
             return;
         }
-        let before = self.terms().lasting(key, cell);
+        let before = self.lease_index().visible_durable(key, cell);
         if !before.is_live() {
             return;
         }
         let mut after = before.clone().into_owned();
-        let mut account = Account::of_copy(key);
-        gone.iter().for_each(|part| after.take(part, &mut account));
-        new.iter().for_each(|part| after.insert(Part::clone(part), &mut account));
+        let mut delta = CellDelta::of_copy(key);
+        removed.iter().for_each(|part| after.take(part, &mut delta));
+        new.iter().for_each(|part| after.insert(Part::clone(part), &mut delta));
         let is_deleted = before.is_deleted_in(&after);
         if is_deleted || before.is_overwritten_in(&after) {
             let reads = match before.read() {
                 Some(Read::Conflict(reads)) => reads,
                 read => read.into_iter().collect(),
             };
-            let expiries = expiry::of_cell(key, &before, self.terms());
+            let expiries = expiry::of_cell(key, &before, self.lease_index());
             let replaced_as = |was: Read| {
                 let expiries =
                     expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();

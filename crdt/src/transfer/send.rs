@@ -6,7 +6,7 @@
 
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
-use crate::transfer::{CELL_HEAD_BYTES, Extent, Place, Promise, Slice, keys_after};
+use crate::transfer::{CELL_HEAD_BYTES, Cursor, Extent, Slice, TransferContext, keys_after};
 use crate::{Cell, Part, Replica};
 use chinwag_base::Key;
 use chinwag_base::limits::SLICE_CELLS_MAX;
@@ -15,23 +15,23 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sending whole cells.
 impl Replica {
     /// Whether whole cells may be sent: not while one is damaged, because its missing content would read as removed.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         self.store().damaged().is_empty()
     }
 
     /// The promise of this replica for a session by range.
-    pub fn promised(&self) -> Promise {
-        let mut promise = self.promised_by_name();
-        promise.floors.retain(|(_, replica, floor)| !self.clock().covers_run(*replica, *floor));
-        promise
+    pub fn transfer_context(&self) -> TransferContext {
+        let mut context = self.transfer_context_by_key();
+        context.floors.retain(|(_, replica, floor)| !self.clock().covers_run(*replica, *floor));
+        context
     }
 
     /// The promise for cells sent by name. It includes all floors without a run, because cells that differ only in a
     /// floor aren't sent: floors are invisible.
-    pub fn promised_by_name(&self) -> Promise {
+    pub fn transfer_context_by_key(&self) -> TransferContext {
         let floors = self.store().lone_floors().map(|(key, replica, floor)| (key.clone(), replica, floor));
-        let doomed = self.store().doomed().notes();
-        Promise { clock: self.clock().clone(), doomed, floors: floors.collect() }
+        let pending_removals = self.store().pending_removals().to_vec();
+        TransferContext { clock: self.clock().clone(), pending_removals, floors: floors.collect() }
     }
 
     /// Whether this cell was damaged on disk and hasn't been repaired.
@@ -50,41 +50,41 @@ impl Replica {
     }
 
     /// The state after a position, up to `bytes_max`, but at least one part.
-    pub fn slice_after(&self, after: Option<&Place>, bytes_max: usize) -> Slice {
+    pub fn slice_after(&self, after: Option<&Cursor>, bytes_max: usize) -> Slice {
         let extent = |until| Extent::Range { after: after.cloned(), until };
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();
-        let (mut room, mut is_all) = (bytes_max, true);
+        let (mut remaining, mut is_all) = (bytes_max, true);
         for (key, cell) in self.store().range(keys_after(after)) {
             let head = CELL_HEAD_BYTES + key.as_str().len();
-            if cells.len() >= SLICE_CELLS_MAX || !cells.is_empty() && head > room {
+            if cells.len() >= SLICE_CELLS_MAX || !cells.is_empty() && head > remaining {
                 is_all = false;
                 break;
             }
-            room = room.saturating_sub(head);
+            remaining = remaining.saturating_sub(head);
             let mut parts = Vec::new();
             let begin = after.filter(|after| after.key == *key).and_then(|after| after.part);
             for part in cell.parts_after(begin) {
                 let weight = part.weight();
-                if weight > room && !(cells.is_empty() && parts.is_empty()) {
+                if weight > remaining && !(cells.is_empty() && parts.is_empty()) {
                     // What didn't fit starts the next slice.
                     let until = match parts.last().map(Part::id) {
-                        Some(id) => Some(Place { key: key.clone(), part: Some(id) }),
-                        None => cells.last().map(|(key, _)| Place::end_of(key.clone())),
+                        Some(id) => Some(Cursor { key: key.clone(), part: Some(id) }),
+                        None => cells.last().map(|(key, _)| Cursor::end_of(key.clone())),
                     };
                     if !parts.is_empty() {
                         cells.push((key.clone(), parts));
                     }
                     return Slice { extent: extent(until), cells };
                 }
-                room = room.saturating_sub(weight);
+                remaining = remaining.saturating_sub(weight);
                 parts.push(part);
             }
             if !parts.is_empty() {
                 cells.push((key.clone(), parts));
             }
         }
-        let told = cells.last().filter(|_| !is_all);
-        let until = told.map(|(key, _)| Place::end_of(key.clone()));
+        let last_sent = cells.last().filter(|_| !is_all);
+        let until = last_sent.map(|(key, _)| Cursor::end_of(key.clone()));
         Slice { extent: extent(until), cells }
     }
 
@@ -95,15 +95,15 @@ impl Replica {
         bytes_max: usize,
     ) -> (Slice, Vec<Key>) {
         let keys: BTreeSet<&Key> = keys.into_iter().collect();
-        let (mut cells, mut left, mut room) = (Vec::new(), Vec::new(), bytes_max);
+        let (mut cells, mut left, mut remaining) = (Vec::new(), Vec::new(), bytes_max);
         for key in keys {
             let parts: Vec<Part> = self.store().parts_of(key).collect();
             let weight = CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>();
-            if weight > room || cells.len() >= SLICE_CELLS_MAX {
+            if weight > remaining || cells.len() >= SLICE_CELLS_MAX {
                 left.push(key.clone());
                 continue;
             }
-            room -= weight;
+            remaining -= weight;
             cells.push((key.clone(), parts));
         }
         (Slice { extent: Extent::Keys, cells }, left)
@@ -118,10 +118,10 @@ impl Replica {
     pub fn keys_of(&self, ids: &BTreeSet<CellId>) -> (BTreeSet<Key>, bool) {
         let id = |cell: &Cell| id_of(cell.sum).filter(|id| ids.contains(id));
         let mut found: BTreeMap<CellId, &Key> =
-            self.store().index().renamed().filter(|(id, _)| ids.contains(id)).collect();
+            self.store().index().former_ids().filter(|(id, _)| ids.contains(id)).collect();
         found.extend(self.store().range(..).filter_map(|(key, cell)| Some((id(cell)?, key))));
         let keys: Vec<Option<&Key>> = ids.iter().map(|id| found.get(id).copied()).collect();
-        let is_each = keys.iter().all(Option::is_some);
-        (keys.into_iter().flatten().cloned().collect(), is_each)
+        let all_found = keys.iter().all(Option::is_some);
+        (keys.into_iter().flatten().cloned().collect(), all_found)
     }
 }

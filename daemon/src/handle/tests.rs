@@ -88,7 +88,7 @@ async fn the_library_and_http_enforce_the_same_limits() {
     assert_same(&ada, refused, Kind::BadRequest, paths::WRITE, &SET.replace("]}", r#"],"wait":2}"#)).await;
 
     for ttl_ms in [0, TTL_MS_MAX + 1] {
-        let leased = Op::Lend { term: Term::Ms(ttl_ms), op: Box::new(set()) };
+        let leased = Op::Leased { term: Term::Ms(ttl_ms), op: Box::new(set()) };
         let refused = ada.write(vec![leased], Wait::Local, None).await;
         let body = SET.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
         assert_same(&ada, refused, Kind::BadRequest, paths::WRITE, &body).await;

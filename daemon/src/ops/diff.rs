@@ -27,8 +27,8 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
             writes: *writes,
         });
         Ok(Diff {
-            in_sync: diff.in_step,
-            clock_known: diff.told,
+            in_sync: diff.in_sync,
+            clock_known: diff.has_reported,
             digest: node.gossip().replica().digest(),
             their_digest: diff.digest,
             they_lack: diff.they_lack,
@@ -36,7 +36,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
             more_keys,
             beyond_log: diff.beyond_log,
             we_lack: writers.collect(),
-            we_may_lack_more: diff.is_cut,
+            we_may_lack_more: diff.is_truncated,
             name: member.name,
             id: member.id,
             state: member.state,

@@ -138,7 +138,7 @@ impl Join<'_> {
 
     async fn is_in_sync_with(&self, peer: NodeId) -> Result<bool, Failure> {
         let engine = self.state.member_engine().await?;
-        Ok(engine.query(move |node, _, _| node.gossip().peers().any(|p| p.peer == peer && p.in_step)).await?)
+        Ok(engine.query(move |node, _, _| node.gossip().peers().any(|p| p.peer == peer && p.in_sync)).await?)
     }
 }
 

@@ -132,7 +132,7 @@ impl NodeStats {
                 );
                 unresponsive.push(Problem { kind: SILENT.into(), message });
             }
-            in_sync.members += u64::from(peers.get(&member.id).is_some_and(|peer| peer.in_step));
+            in_sync.members += u64::from(peers.get(&member.id).is_some_and(|peer| peer.in_sync));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
                 phi_highest = Some(Phi {
                     name: reporter.name(&member.id),
@@ -155,7 +155,7 @@ impl NodeStats {
             digest: replica.digest(),
             in_sync,
             unreplicated_writes: if in_sync.of > 1 { node.gossip().writes_only_here() } else { 0 },
-            transfer: node.gossip().coming().map(|transfer| StateTransfer {
+            transfer: node.gossip().transfer_progress().map(|transfer| StateTransfer {
                 from: reporter.name(&transfer.from),
                 cells: transfer.cells as u64,
                 of: transfer.of.map(|of| of as u64),

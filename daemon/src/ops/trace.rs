@@ -8,7 +8,7 @@ use crate::events::reporter::arrival;
 use crate::store::convert::dot_text;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
 use chinwag_base::NodeId;
-use chinwag_gossip::{Footprint, TraceError};
+use chinwag_gossip::{TraceError, TraceStatus};
 use chinwag_node::{Node, Reply};
 
 /// Asks all connected members how the latest write to a key or field reached them.
@@ -46,18 +46,18 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
     Ok(engine.query(with_names).await?)
 }
 
-fn trace_member(reporter: &Reporter, id: NodeId, report: Footprint) -> TraceMember {
+fn trace_member(reporter: &Reporter, id: NodeId, report: TraceStatus) -> TraceMember {
     let (path, from, arrived) = match report {
-        Footprint::Came(arrived) => {
+        TraceStatus::Arrived(arrived) => {
             let (path, from) = arrival(arrived.path);
             (path, from, Some(arrived))
         }
-        Footprint::Forgotten => (TracePath::Forgotten, None, None),
-        Footprint::Lacks => (TracePath::Lacks, None, None),
-        Footprint::Silent => (TracePath::Silent, None, None),
-        Footprint::Unconnected => (TracePath::Unconnected, None, None),
-        Footprint::Offline { holds: true } => (TracePath::OfflineHolds, None, None),
-        Footprint::Offline { holds: false } => (TracePath::Offline, None, None),
+        TraceStatus::Forgotten => (TracePath::Forgotten, None, None),
+        TraceStatus::Lacks => (TracePath::Lacks, None, None),
+        TraceStatus::Silent => (TracePath::Silent, None, None),
+        TraceStatus::Unconnected => (TracePath::Unconnected, None, None),
+        TraceStatus::Offline { holds: true } => (TracePath::OfflineHolds, None, None),
+        TraceStatus::Offline { holds: false } => (TracePath::Offline, None, None),
     };
     TraceMember {
         name: reporter.name(&id),

@@ -87,8 +87,8 @@ fn check_limits(ops: &[Op]) -> Result<(), Failure> {
 
 fn has_valid_ttl(op: &Op) -> bool {
     match op {
-        Op::Lend { term: Term::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
-        Op::Lend { op, .. } | Op::If { op, .. } => has_valid_ttl(op),
+        Op::Leased { term: Term::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
+        Op::Leased { op, .. } | Op::If { op, .. } => has_valid_ttl(op),
         _ => true,
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn cell_of(key: &Key, content: Content, expiries: &[chinwag_crdt::Exp
         kind: cell_kind(expiry.kind),
         element: expiry.element.as_ref().map(Bytes::from),
         expires_unix_ms: if let Lease::Until { unix_ms, .. } = expiry.lease { Some(unix_ms) } else { None },
-        ephemeral: expiry.lease == Lease::Life,
+        ephemeral: expiry.lease == Lease::Ephemeral,
     };
     Cell { field: field(key), ..Cell::new(key.root_str(), content) }
         .expiring(expiries.iter().map(expiry).collect())

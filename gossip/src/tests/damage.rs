@@ -1,6 +1,6 @@
 //! Damaged cells, full disks and lost members during transfers of whole cells.
 
-use super::transfer::{behind, forgetful, settle};
+use super::transfer::{behind, settle, with_short_log};
 use super::world::*;
 use crate::{Event, Input, Message, Summary};
 use chinwag_base::Digest;
@@ -18,8 +18,8 @@ fn damage_cell(world: &mut World, node: usize, n: usize) {
 
 /// Node 2's cell is damaged. Node 1, its only peer, was away when the cell was written; node 0, which isn't connected
 /// to it, holds it.
-fn with_an_ignorant_peer() -> World {
-    let mut world = forgetful(3, 21, 2_000);
+fn with_a_peer_that_lacks_the_write() -> World {
+    let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
     settle(&mut world);
     world.partition(&[1]);
@@ -70,7 +70,7 @@ fn damaged(world: &World, node: usize) -> Vec<String> {
 
 #[test]
 fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
-    let mut world = with_an_ignorant_peer();
+    let mut world = with_a_peer_that_lacks_the_write();
     world.connect_all();
     world.run(60_000 * MS);
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
@@ -79,7 +79,7 @@ fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
 /// All nodes are connected, but of node 0 it is only known that its clock differs.
 #[test]
 fn a_summary_alone_does_not_qualify_a_peer_for_repair() {
-    let mut world = with_an_ignorant_peer();
+    let mut world = with_a_peer_that_lacks_the_write();
     only_summarises(&mut world, Digest::of("a test", &[1]));
     world.run(5_000 * MS);
     all_have_it_in_the_end(&mut world);
@@ -88,11 +88,11 @@ fn a_summary_alone_does_not_qualify_a_peer_for_repair() {
 /// Node 0 sent its summary before we reached the same clock through another peer.
 #[test]
 fn repair_prefers_a_peer_with_our_clock() {
-    let mut world = with_an_ignorant_peer();
+    let mut world = with_a_peer_that_lacks_the_write();
     world.run(2_000 * MS);
     // Node 0 has received the next write of node 1 before us.
     let mut clock = world.gossip(2).replica().clock().clone();
-    let writer = dot(1, world.nodes[1].life, 1).replica;
+    let writer = dot(1, world.nodes[1].generation, 1).replica;
     assert!(clock.insert(Dot::new(writer, clock.last(writer) + 1)));
     only_summarises(&mut world, clock.digest());
     world.write(1, vec![set("w", "x")]);
@@ -111,7 +111,7 @@ fn a_replay_includes_the_repair_of_a_lost_row() {
     }
     // The peer drops its log, so the repair takes whole cells.
     world.run(5_000 * MS);
-    world.handle(0, crate::Input::WriteDown);
+    world.handle(0, crate::Input::RequestCheckpoint);
     world.run(100 * MS);
     assert_eq!(world.gossip(0).replica().log_len(), 0);
     world.crash(1);
@@ -136,7 +136,7 @@ fn a_replay_includes_the_repair_of_a_lost_row() {
 
 #[test]
 fn two_members_with_a_damaged_cell_each_repair_each_other() {
-    let mut world = forgetful(2, 1, 2_000);
+    let mut world = with_short_log(2, 1, 2_000);
     for i in 0..200 {
         world.write(0, vec![set(&format!("k{i:03}"), "x")]);
         world.run(10 * MS);
@@ -181,7 +181,7 @@ fn a_newcomer_syncs_with_a_single_member_with_a_damaged_cell() {
 
 #[test]
 fn writes_from_before_a_member_became_a_reader_stay() {
-    let mut world = forgetful(3, 9, 2_000);
+    let mut world = with_short_log(3, 9, 2_000);
     world.write(2, vec![set("by-two", "x")]);
     settle(&mut world);
     world.make_reader(2, &[]);
@@ -195,7 +195,7 @@ fn writes_from_before_a_member_became_a_reader_stay() {
     println!(
         "{:?} sessions {} corrupt {}",
         world.traffic.by_name,
-        world.count(|e| matches!(e, Event::CellsDone { .. })),
+        world.count(|e| matches!(e, Event::TransferDone { .. })),
         world.count(|e| matches!(e, Event::Corrupt { .. }))
     );
     let has = [0, 1, 2].map(|n| world.read(n, "by-two").is_some());
@@ -277,7 +277,7 @@ fn a_transfer_goes_on_as_soon_as_the_disk_does() {
 /// Two newcomers with a part of the state each are mid-session when their only source leaves for good.
 #[test]
 fn a_session_whose_source_is_gone_for_good_ends() {
-    let mut world = forgetful(3, 5, 300);
+    let mut world = with_short_log(3, 5, 300);
     world.partition(&[0]);
     for i in 0..1_500 {
         world.write(0, vec![set(&format!("k{i:04}"), "v")]);

@@ -12,7 +12,7 @@ const MS: Duration = Duration::from_millis(1);
 #[test]
 fn queued_writes_share_a_commit() {
     let mut world = World::new(1, 41);
-    world.rules.fsync_us = 10_000..=10_000;
+    world.conditions.fsync_us = 10_000..=10_000;
     let requests: Vec<RequestId> = (0..500).map(|_| world.write(0, vec![increment("n", 1)])).collect();
     assert_eq!(world.read(0, "n"), None, "what is not durable is not visible");
     // The first write takes an fsync alone; all others share the second.
@@ -75,7 +75,7 @@ fn an_invalid_write_fails_alone() {
 #[test]
 fn two_conditional_writes_in_one_commit_exclude_each_other() {
     let mut world = World::new(1, 45);
-    world.rules.fsync_us = 10_000..=10_000;
+    world.conditions.fsync_us = 10_000..=10_000;
     let acquire = |owner| Op::If { condition: Condition::Absent, op: Box::new(set("lock", owner)) };
     let commits = world.gossip(0).commits();
     world.write(0, vec![set("other", "keeps the disk busy")]);
@@ -175,7 +175,7 @@ fn wait_of(i: usize) -> Wait {
 fn a_slow_disk_refuses_excess_writes() {
     let mut world = World::new(2, 45);
     world.run(500 * MS);
-    world.rules.fsync_us = 400_000..=400_000;
+    world.conditions.fsync_us = 400_000..=400_000;
     let ops = || (0..1_024).map(|i| set(&format!("k{i}"), "v")).collect::<Vec<_>>();
     let requests: Vec<RequestId> = (0..14).map(|_| world.write(0, ops())).collect();
     // One batch is being written, eight writes are queued, and the others were refused at once.
@@ -225,7 +225,7 @@ fn clients_that_write_again_at_once_share_commits() {
     const CLIENTS: usize = 16;
     const TURN: Duration = Duration::from_micros(300);
     let mut world = World::new(1, 9);
-    world.rules.fsync_us = 4_000..=4_000;
+    world.conditions.fsync_us = 4_000..=4_000;
     let write = |w: &mut World| w.write(0, vec![increment("n", 1)]);
     let mut waiting: Vec<RequestId> = (0..CLIENTS).map(|_| write(&mut world)).collect();
     let (begun, mut answered, mut alone) = (world.hosts.now(), 0, 0);

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 const S: Duration = Duration::from_secs(1);
 
-fn lend(term: Term, op: Op) -> Vec<Op> {
-    vec![Op::Lend { term, op: Box::new(op) }]
+fn with_lease(term: Term, op: Op) -> Vec<Op> {
+    vec![Op::Leased { term, op: Box::new(op) }]
 }
 
 fn is_shown(world: &World, node: usize) -> bool {
@@ -23,7 +23,7 @@ fn holders(world: &World) -> usize {
 #[test]
 fn the_writer_deletes_an_expired_value() {
     let mut world = World::new(3, 61);
-    world.write(1, lend(Term::Ms(5_000), set("k", "for a while")));
+    world.write(1, with_lease(Term::Ms(5_000), set("k", "for a while")));
     world.run(4 * S);
     assert!((0..3).all(|node| is_shown(&world, node)));
     world.run(S + S / 5);
@@ -38,7 +38,7 @@ fn the_writer_deletes_an_expired_value() {
 fn another_member_deletes_it_if_the_writer_is_down() {
     let mut world = World::new(4, 62);
     world.make_reader(0, &[]);
-    world.write(3, lend(Term::Ms(3_000), set("k", "for a while")));
+    world.write(3, with_lease(Term::Ms(3_000), set("k", "for a while")));
     world.run(S);
     world.crash(3);
     world.run(4 * S);
@@ -52,9 +52,9 @@ fn another_member_deletes_it_if_the_writer_is_down() {
 fn a_lease_lasts_no_longer_than_its_length_whatever_its_writers_clock_says() {
     let mut world = World::new(4, 66);
     world.nodes[3].skew_ms = 200 * 24 * 3_600_000;
-    world.tell_wall(3);
-    world.write(3, lend(Term::Ms(3_000), set("k", "mine")));
-    world.write(3, lend(Term::Ms(3_000), add("set", "mine")));
+    world.send_wall(3);
+    world.write(3, with_lease(Term::Ms(3_000), set("k", "mine")));
+    world.write(3, with_lease(Term::Ms(3_000), add("set", "mine")));
     world.run(S);
     world.crash(3);
     assert!((0..3).all(|node| is_shown(&world, node)));
@@ -78,14 +78,14 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
     for (before, after) in [(3_600_000, 0), (0, 3_600_000)] {
         let mut world = World::new(2, 67);
         world.nodes[1].skew_ms = before;
-        world.tell_wall(1);
-        world.write(1, lend(Term::Ms(3_000), set("k", "mine")));
+        world.send_wall(1);
+        world.write(1, with_lease(Term::Ms(3_000), set("k", "mine")));
         world.run(S);
         world.nodes[1].skew_ms = after;
-        world.tell_wall(1);
+        world.send_wall(1);
         world.run_until(4 * S, "one write ends it for everybody", |w| holders(w) == 0);
         // A clock that was set back does not spoil what follows.
-        world.write(1, lend(Term::Ms(3_000), set("k", "again")));
+        world.write(1, with_lease(Term::Ms(3_000), set("k", "again")));
         world.run(S);
         assert!(is_shown(&world, 1) && is_shown(&world, 0));
         world.run_until(4 * S, "so does it", |w| holders(w) == 0);
@@ -101,12 +101,12 @@ fn no_wall_clock_deletes_a_value_before_its_ttl_has_passed() {
         let mut world = World::new(2, 68);
         let set_clock = |world: &mut World, skew_ms| {
             world.nodes[node].skew_ms = skew_ms;
-            world.tell_wall(node);
+            world.send_wall(node);
         };
         world.nodes[1 - node].skew_ms = RIGHT;
-        world.tell_wall(1 - node);
+        world.send_wall(1 - node);
         set_clock(&mut world, at_first);
-        world.write(1, lend(Term::Ms(DAY_MS), set("k", "room 7")));
+        world.write(1, with_lease(Term::Ms(DAY_MS), set("k", "room 7")));
         world.run(S);
         set_clock(&mut world, then);
         if node == 0 {
@@ -122,7 +122,7 @@ fn no_wall_clock_deletes_a_value_before_its_ttl_has_passed() {
 #[test]
 fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
     let mut world = World::new(3, 63);
-    world.write(2, lend(Term::Life, set("k", "here")));
+    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
     assert!((0..3).all(|node| is_shown(&world, node)));
     let present = world.members();
@@ -132,7 +132,8 @@ fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
         world.handle(node, crate::Input::Members { members: down.clone() });
     }
     assert!(!is_shown(&world, 0) && is_shown(&world, 2));
-    let toggles = |world: &World| world.count(|event| matches!(event, crate::Event::Toggled { .. }));
+    let toggles =
+        |world: &World| world.count(|event| matches!(event, crate::Event::VisibilityChanged { .. }));
     assert_eq!(toggles(&world), 2);
     world.run(120 * S);
     assert_eq!(holders(&world), 3, "it may come back as it was");
@@ -146,14 +147,14 @@ fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
 #[test]
 fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
     let mut world = World::new(3, 64);
-    world.write(2, lend(Term::Life, set("k", "here")));
+    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
     world.crash(2);
     world.start(2);
     world.connect_all();
     world.run_until(5 * S, "its next life deletes it", |w| holders(w) == 0);
 
-    world.write(2, lend(Term::Life, set("k", "here again")));
+    world.write(2, with_lease(Term::Ephemeral, set("k", "here again")));
     world.run(S);
     world.crash(2);
     let mut left = world.members();
@@ -163,10 +164,10 @@ fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
     }
     assert!(!is_shown(&world, 0));
     world.run_until(70 * S, "a member that knows all others deletes it", |w| holders(w) == 0);
-    assert_eq!(world.nodes[2].life, 2);
-    let life = Generation::new(2);
+    assert_eq!(world.nodes[2].generation, 2);
+    let generation = Generation::new(2);
     assert!(
-        world.gossip(0).replica().clock().replicas().any(|r| r.generation == life),
+        world.gossip(0).replica().clock().replicas().any(|r| r.generation == generation),
         "by an ordinary write"
     );
 }
@@ -174,7 +175,7 @@ fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
 #[test]
 fn a_goodbye_ends_the_values_of_that_process_life_only() {
     let mut world = World::new(3, 68);
-    world.write(2, lend(Term::Life, set("k", "here")));
+    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
     world.crash(2);
     let mut members = world.members();
@@ -192,8 +193,8 @@ fn a_goodbye_ends_the_values_of_that_process_life_only() {
 #[test]
 fn another_member_deletes_expired_values_of_a_new_reader() {
     let mut world = World::new(3, 65);
-    world.write(2, lend(Term::Ms(3_000), set("k", "for a while")));
-    world.write(2, lend(Term::Life, set("here", "as long")));
+    world.write(2, with_lease(Term::Ms(3_000), set("k", "for a while")));
+    world.write(2, with_lease(Term::Ephemeral, set("here", "as long")));
     world.run(S);
     world.crash(2);
     world.make_reader(2, &[]);

@@ -87,8 +87,12 @@ fn entries_from_before_the_join_reach_other_members() {
 #[test]
 fn a_node_that_was_away_gets_fifteen_thousand_entries_at_once() {
     let mut world = World::new(4, 23);
-    world.rules =
-        Rules { latency_us: 5_000..=20_000, loss: 0.0, fsync_us: 2_000..=10_000, ..Rules::default() };
+    world.conditions = Conditions {
+        latency_us: 5_000..=20_000,
+        loss: 0.0,
+        fsync_us: 2_000..=10_000,
+        ..Conditions::default()
+    };
     world.run(2_000 * MS);
     for node in 0..3 {
         world.cut(3, node);
@@ -167,11 +171,11 @@ fn after_a_restart_both_sides_meet_as_for_the_first_time() {
     world.handle(0, crate::Input::PeerUp { peer: id(1), role: Role::Member });
     assert_eq!(world.gossip(0).peers().next().unwrap().behind, None, "whatever was remembered is forgotten");
     world.run(100 * MS);
-    world.rules.loss = 1.0;
+    world.conditions.loss = 1.0;
     world.write(0, vec![set("b", "1")]);
     world.write(1, vec![set("c", "1")]);
     world.run(20 * MS);
-    world.rules.loss = 0.0;
+    world.conditions.loss = 0.0;
     world.run_until(3_000 * MS, "both agree again", |w| w.is_settled());
 }
 
@@ -186,15 +190,15 @@ fn a_mismatching_report_is_followed_by_the_whole_clock() {
     // The exchange that follows finds equality; that is dropped as well.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
     world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
-    world.rules.loss = 1.0;
+    world.conditions.loss = 1.0;
     world.write(0, vec![set("b", "1")]);
     world.write(1, vec![set("c", "1")]);
     world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
-    world.rules.loss = 0.0;
-    assert!(world.traffic.by_name.contains_key("tell"), "{:?}", world.traffic);
+    world.conditions.loss = 0.0;
+    assert!(world.traffic.by_name.contains_key("want-clock"), "{:?}", world.traffic);
     world.run(2_000 * MS);
     assert_eq!(
-        world.count(|e| matches!(e, Event::ExchangeAbandoned { why: crate::Abandoned::Timeout, .. })),
+        world.count(|e| matches!(e, Event::ExchangeAbandoned { why: crate::AbandonReason::Timeout, .. })),
         0
     );
 }
@@ -239,10 +243,10 @@ fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
         world.run(500 * MS);
         // It is suspended during an exchange, so that many deadlines are overdue when it resumes.
         world.write(1, vec![set("k", "v")]);
-        world.rules.loss = 1.0;
+        world.conditions.loss = 1.0;
         world.write(1, vec![set("k", "w")]);
         world.run(900 * MS);
-        world.rules.loss = 0.0;
+        world.conditions.loss = 0.0;
         world.stop(0);
         write_many(&mut world, &others, 15_000);
         world.run(20_000 * MS);
@@ -268,8 +272,12 @@ fn requests_to_a_lost_peer_move_to_another_at_once() {
             world.crash_with(node, true);
             world.start(node);
         }
-        world.rules =
-            Rules { latency_us: 20_000..=30_000, loss: 0.0, fsync_us: 1_000..=2_000, ..Rules::default() };
+        world.conditions = Conditions {
+            latency_us: 20_000..=30_000,
+            loss: 0.0,
+            fsync_us: 1_000..=2_000,
+            ..Conditions::default()
+        };
         world.connect(0, 1);
         write_many(&mut world, &[0, 1], 1_000);
         world.run(1_000 * MS);
@@ -313,7 +321,7 @@ fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
 #[test]
 fn a_node_that_catches_up_does_not_compare_itself_with_every_peer() {
     let mut world = World::new(10, 25);
-    world.rules = Rules { latency_us: 10_000..=20_000, ..Rules::default() };
+    world.conditions = Conditions { latency_us: 10_000..=20_000, ..Conditions::default() };
     world.partition(&[0, 1, 2, 3, 4]);
     write_many(&mut world, &[0, 1, 2, 3, 4], 10_000);
     write_many(&mut world, &[5, 6, 7, 8, 9], 10_000);

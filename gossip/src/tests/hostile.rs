@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::{
-    Abandoned, Config, Event, Gossip, Input, Message, Output, Recovered, Refusal, Report, Spans, Summary,
+    AbandonReason, Config, Event, Gossip, Input, Message, Output, Recovered, Refusal, Report, Spans, Summary,
     Wait, WriteError,
 };
 use chinwag_base::limits::*;
@@ -36,7 +36,7 @@ fn report(number: u32, clock: Clock) -> Message {
 }
 
 /// Delivers a message to node 0 in the name of node 1.
-pub(super) fn hear(world: &mut World, message: Message) {
+pub(super) fn receive(world: &mut World, message: Message) {
     world.handle(0, Input::Message { from: id(1), message });
 }
 
@@ -55,19 +55,19 @@ fn invalid_messages_are_refused_with_their_violation() {
     world.run(1_000 * MS);
     let ours = world.gossip(0).replica().clock().clone();
 
-    hear(&mut world, Message::Chunk { chunk: 77, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false });
-    hear(&mut world, Message::Push { bundles: vec![signed(entry(dot(0, 1, 9)))] });
-    hear(&mut world, Message::Push { bundles: vec![signed(entry(dot(5, 1, 1)))] });
-    hear(&mut world, Message::Ack { clock: up_to(dot(0, 1, 2)) });
-    hear(&mut world, report(900, up_to(dot(0, 1, u64::MAX))));
+    receive(&mut world, Message::Chunk { chunk: 77, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false });
+    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(0, 1, 9)))] });
+    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(5, 1, 1)))] });
+    receive(&mut world, Message::Ack { clock: up_to(dot(0, 1, 2)) });
+    receive(&mut world, report(900, up_to(dot(0, 1, u64::MAX))));
     let mut too_many = Spans::default();
     too_many.extend((1..=CHUNK_ENTRIES_MAX as u64 + 1).map(|counter| dot(0, 1, counter)));
-    hear(&mut world, Message::Want { chunk: 1, spans: too_many });
-    hear(&mut world, Message::Same { exchange: 4_000, unsettled: false });
-    hear(&mut world, Message::Tell);
+    receive(&mut world, Message::Want { chunk: 1, spans: too_many });
+    receive(&mut world, Message::Same { exchange: 4_000, unsettled: false });
+    receive(&mut world, Message::WantClock);
     world.run(20 * MS);
     use Refusal::*;
-    assert_eq!(refusals(&world), [Unsolicited, NotItsOwn, NotItsOwn, BogusClock, BogusClock, MalformedWant]);
+    assert_eq!(refusals(&world), [Unsolicited, NotAuthor, NotAuthor, BogusClock, BogusClock, MalformedWant]);
     // It skips the write that its peer may have covered. It doesn't believe that it could have made all of them.
     let ours = Clock::up_to(dot(0, 1, ours.last(dot(0, 1, 1).replica) + 1));
     assert_eq!(world.gossip(0).replica().clock(), &ours);
@@ -104,11 +104,12 @@ fn a_node_skips_writes_that_others_have_removed_before_it_made_them() {
 fn a_peer_that_does_not_deliver_is_left_alone() {
     let mut world = World::new(2, 62);
     world.run(1_000 * MS);
-    hear(&mut world, report(900, up_to(dot(5, 1, u64::MAX))));
+    receive(&mut world, report(900, up_to(dot(5, 1, u64::MAX))));
     // The real node 1 is asked for the entries, and has none.
     world.run(100 * MS);
-    let barren =
-        |w: &World| w.count(|e| matches!(e, Event::ExchangeAbandoned { why: Abandoned::Barren, .. }));
+    let barren = |w: &World| {
+        w.count(|e| matches!(e, Event::ExchangeAbandoned { why: AbandonReason::Undelivered, .. }))
+    };
     assert_eq!(barren(&world), 1);
     assert_eq!(world.traffic.by_name["want"], 1, "one chunk was asked for");
     world.run(3_000 * MS);
@@ -121,11 +122,14 @@ fn a_peer_that_does_not_deliver_is_left_alone() {
 fn entries_that_were_not_asked_for_end_a_chunk() {
     let mut world = World::new(2, 63);
     world.run(1_000 * MS);
-    hear(&mut world, report(900, up_to(dot(5, 1, 3))));
-    let want = world.gossip(0).last_questions().0;
+    receive(&mut world, report(900, up_to(dot(5, 1, 3))));
+    let want = world.gossip(0).last_request_numbers().0;
     let bundles = [dot(5, 1, 3), dot(5, 1, 4), dot(0, 1, 4)].map(|dot| signed(entry(dot))).to_vec();
-    hear(&mut world, Message::Chunk { chunk: want, bundles, cut: false });
-    hear(&mut world, Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(5, 1, 3)))], cut: false });
+    receive(&mut world, Message::Chunk { chunk: want, bundles, cut: false });
+    receive(
+        &mut world,
+        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(5, 1, 3)))], cut: false },
+    );
     world.run(20 * MS);
     assert_eq!(refusals(&world)[..2], [Refusal::Unsolicited, Refusal::Unsolicited]);
     let clock = world.gossip(0).replica().clock();
@@ -139,10 +143,10 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
     let mut bad = Entry::clone(&entry(dot(1, 1, 1)));
     // It claims to have seen a write of ours that doesn't exist.
     bad.removed.insert(dot(0, 1, 50));
-    hear(&mut world, Message::Push { bundles: vec![signed(bad)] });
+    receive(&mut world, Message::Push { bundles: vec![signed(bad)] });
     world.run(50 * MS);
     assert_eq!(world.count(|e| matches!(e, Event::EntryRefused { .. })), 1);
-    hear(&mut world, report(900, up_to(dot(1, 1, 1))));
+    receive(&mut world, report(900, up_to(dot(1, 1, 1))));
     let wants = world.traffic.by_name.get("want").copied();
     world.run(1_000 * MS);
     assert_eq!(world.traffic.by_name.get("want").copied(), wants);
@@ -155,9 +159,9 @@ fn clocks_do_not_grow_without_bound() {
     for round in 0..18_u64 {
         let mut clock = Clock::new();
         for n in 0..4_000 {
-            clock.insert(Dot::new(stranger(round * 4_000 + n), 1));
+            clock.insert(Dot::new(unknown_replica(round * 4_000 + n), 1));
         }
-        hear(&mut world, Message::Ack { clock });
+        receive(&mut world, Message::Ack { clock });
         let known = world.gossip(0).known(id(1)).replicas().count();
         assert_eq!(known, CLOCK_REPLICAS_MAX.min((round as usize + 1) * 4_000), "the rest is left out");
     }
@@ -165,11 +169,12 @@ fn clocks_do_not_grow_without_bound() {
     for round in 0..9_u64 {
         for replica in 0..6 {
             let mut clock = Clock::new();
-            (1..=3_000).for_each(|n| _ = clock.insert(Dot::new(stranger(replica), (round * 3_000 + n) * 2)));
-            hear(&mut world, Message::Ack { clock });
+            (1..=3_000)
+                .for_each(|n| _ = clock.insert(Dot::new(unknown_replica(replica), (round * 3_000 + n) * 2)));
+            receive(&mut world, Message::Ack { clock });
         }
         let known = &world.gossip(0).known(id(1));
-        assert!((0..6).all(|replica| known.gaps_of(stranger(replica)) <= CLOCK_GAPS_MAX));
+        assert!((0..6).all(|replica| known.gaps_of(unknown_replica(replica)) <= CLOCK_GAPS_MAX));
         assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
     // Known parts still have room.
@@ -179,12 +184,12 @@ fn clocks_do_not_grow_without_bound() {
     assert_eq!(refusals(&world), []);
 }
 
-pub(super) fn stranger(generation: u64) -> ReplicaId {
+pub(super) fn unknown_replica(generation: u64) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([200; 32]), generation: Generation::new(generation) }
 }
 
 /// Former nodes with this many process lives in total.
-pub(super) fn lives(count: u64) -> impl Iterator<Item = Dot> {
+pub(super) fn generations(count: u64) -> impl Iterator<Item = Dot> {
     (0..count).map(|n| {
         let node = NodeId::from_bytes([100 + (n / 4_000) as u8; 32]);
         Dot::new(ReplicaId { node, generation: Generation::new(1 + n % 4_000) }, 1)
@@ -195,7 +200,7 @@ pub(super) fn lives(count: u64) -> impl Iterator<Item = Dot> {
 fn clocks_with_twenty_thousand_process_lives_still_converge() {
     let mut world = World::new(2, 67);
     world.crash_with(0, false);
-    for dot in lives(20_000) {
+    for dot in generations(20_000) {
         world.nodes[0].plant(deletion(dot));
     }
     world.start(0);
@@ -213,7 +218,7 @@ fn clocks_with_twenty_thousand_process_lives_still_converge() {
 
 #[test]
 fn a_clock_too_large_for_one_report_is_sent_in_turns() {
-    let dots: Vec<Dot> = lives(80_000).collect();
+    let dots: Vec<Dot> = generations(80_000).collect();
     let row = |dot: &Dot| Row::Bundle(signed(deletion(*dot)));
     let rows = (1..).zip(dots.iter().map(row)).collect();
     let recovered = Recovered { rows, ..Recovered::default() };
@@ -274,11 +279,11 @@ fn invented_process_lives_do_not_stop_their_node_from_writing() {
 fn a_push_of_an_earlier_process_life_is_refused() {
     let mut world = World::new(2, 69);
     world.run(1_000 * MS);
-    hear(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 5, 1)))] });
-    hear(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 4, 1)))] });
-    hear(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 6, 1)))] });
+    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 5, 1)))] });
+    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 4, 1)))] });
+    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 6, 1)))] });
     world.run(100 * MS);
-    assert_eq!(refusals(&world), [Refusal::EarlierLife]);
+    assert_eq!(refusals(&world), [Refusal::StaleGeneration]);
     let clock = world.gossip(0).replica().clock();
     assert!(clock.covers(dot(1, 5, 1)) && !clock.covers(dot(1, 4, 1)) && clock.covers(dot(1, 6, 1)));
 }
@@ -301,10 +306,13 @@ fn a_readers_writes_are_refused_from_any_peer() {
         0,
         Input::Members { members: world.members().into_iter().filter(|m| m.node != id(1)).collect() },
     );
-    hear(&mut world, report(900, up_to(dot(1, 1, 1))));
-    let want = world.gossip(0).last_questions().0;
+    receive(&mut world, report(900, up_to(dot(1, 1, 1))));
+    let want = world.gossip(0).last_request_numbers().0;
     world.make_reader(1, &[2]);
-    hear(&mut world, Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false });
+    receive(
+        &mut world,
+        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false },
+    );
     world.run(1_000 * MS);
     assert_eq!(refused(&world), 2);
     assert!(world.read(0, "forged").is_none());
@@ -380,7 +388,7 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
     let clock = world.gossip(0).replica().clock_digest();
     for number in 900..905 {
         let summary = Summary { number, clock, state: Digest::of("another state", b""), unsettled: false };
-        hear(&mut world, Message::Summary { summary, ask: false });
+        receive(&mut world, Message::Summary { summary, ask: false });
     }
     assert_eq!(world.count(|e| matches!(e, Event::Corrupt { .. })), 1);
     assert!(!world.gossip(0).is_converged());
@@ -406,10 +414,10 @@ fn two_versions_of_one_write_name_their_author() {
 fn copies_of_a_bundle_count_as_fruitless() {
     let mut world = World::new(2, 74);
     world.run(1_000 * MS);
-    let before = world.gossip(0).fruitless();
+    let before = world.gossip(0).unproductive_messages();
     for copies in 0..3 {
         let message = Message::Push { bundles: vec![signed(deletion(dot(1, 9, 1)))] };
         world.handle(0, Input::Message { from: id(1), message });
-        assert_eq!(world.gossip(0).fruitless(), before + copies);
+        assert_eq!(world.gossip(0).unproductive_messages(), before + copies);
     }
 }

@@ -1,6 +1,6 @@
 //! The largest state that each limit admits reaches a newcomer, although no log has its entries.
 
-use super::hostile::{deletion, lives, stranger};
+use super::hostile::{deletion, generations, unknown_replica};
 use super::world::*;
 use crate::{Event, Input, Message};
 use chinwag_base::Key;
@@ -32,7 +32,7 @@ fn assert_a_newcomer_gets_the_state(world: &mut World) {
     let newcomer = world.nodes.len() - 1;
     world.connect(0, newcomer);
     world.run_until(30 * SECOND, "the newcomer has the state", |w| w.is_settled() && w.digests().len() == 1);
-    assert_eq!(world.count(|event| matches!(event, Event::CellsRefused { .. })), 0);
+    assert_eq!(world.count(|event| matches!(event, Event::TransferRefused { .. })), 0);
     world.crash_with(newcomer, false);
     world.start(newcomer);
     assert!(world.read(newcomer, "k").is_some() && world.digests().len() == 1, "also after a restart");
@@ -42,38 +42,42 @@ fn removals(dots: usize) -> impl Iterator<Item = Entry> {
     const PER_ENTRY: u64 = 4_096;
     (0..dots as u64 / PER_ENTRY).map(|n| Entry {
         key: longest_key(n),
-        removed: (1..=PER_ENTRY).map(|counter| Dot::new(stranger(100 + n), counter)).collect(),
-        ..deletion(Dot::new(stranger(1), n + 1))
+        removed: (1..=PER_ENTRY).map(|counter| Dot::new(unknown_replica(100 + n), counter)).collect(),
+        ..deletion(Dot::new(unknown_replica(1), n + 1))
     })
 }
 
 #[test]
 fn as_many_removals_of_missing_writes_as_are_admitted() {
     let mut world = holder_of(removals(PENDING_REMOVALS_MAX));
-    assert_eq!(world.gossip(0).replica().doomed(), PENDING_REMOVALS_MAX);
+    assert_eq!(world.gossip(0).replica().pending_removals(), PENDING_REMOVALS_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
 fn a_reset_of_more_missing_runs_than_fit_a_frame() {
     let run = Run { start: 1, last: 1, plus: 1, minus: 0 };
-    let floors = (0..5_000).map(|n| (stranger(100 + n), run)).collect();
-    let reset =
-        Entry { key: longest_key(0), effect: Effect::Reset { floors }, ..deletion(Dot::new(stranger(1), 1)) };
+    let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
+    let reset = Entry {
+        key: longest_key(0),
+        effect: Effect::Reset { floors },
+        ..deletion(Dot::new(unknown_replica(1), 1))
+    };
     let mut world = holder_of([reset]);
-    assert!(world.gossip(0).replica().promised().weight() > BULK_FRAME_BYTES_MAX);
+    assert!(world.gossip(0).replica().transfer_context().weight() > BULK_FRAME_BYTES_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
 fn more_process_lives_than_an_encoded_clock_has() {
-    let mut world = holder_of(lives(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
+    let mut world = holder_of(generations(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
 fn more_gaps_than_fit_a_piece() {
-    let dots = |life| (1..=CLOCK_GAPS_MAX as u64).map(move |n| Dot::new(stranger(life), 2 * n));
+    let dots =
+        |generation| (1..=CLOCK_GAPS_MAX as u64).map(move |n| Dot::new(unknown_replica(generation), 2 * n));
     let mut world = holder_of((1..=8).flat_map(dots).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);
     assert!(world.traffic.by_name["piece"] > 0);
@@ -81,7 +85,7 @@ fn more_gaps_than_fit_a_piece() {
 
 #[test]
 fn the_highest_counter_of_a_former_member() {
-    let mut world = holder_of([deletion(Dot::new(stranger(1), u64::MAX))]);
+    let mut world = holder_of([deletion(Dot::new(unknown_replica(1), u64::MAX))]);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
@@ -90,7 +94,7 @@ fn a_transfer_that_is_cut_between_two_pieces_starts_again() {
     let mut world = holder_of(removals(4_096));
     world.join();
     world.connect_all();
-    world.run_until(SECOND, "a piece is stored", |w| w.gossip(1).replica().doomed() > 0);
+    world.run_until(SECOND, "a piece is stored", |w| w.gossip(1).replica().pending_removals() > 0);
     world.cut(0, 1);
     world.run(SECOND);
     assert!(world.gossip(1).replica().session().is_none() && world.gossip(1).replica().clock().is_empty());

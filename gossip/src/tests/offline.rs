@@ -1,7 +1,7 @@
 //! Offline members: waits, convergence and acknowledged clocks count them. And differences that make no progress.
 
 use super::world::*;
-use crate::{Convergence, Event, Footprint, Input, Path, RequestId, Wait};
+use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -30,7 +30,7 @@ fn isolate(world: &mut World, isolated: usize) {
 }
 
 fn heal(world: &mut World) {
-    world.tell_members();
+    world.send_members();
     world.connect_all();
     world.run(2 * S);
 }
@@ -198,7 +198,7 @@ fn old_writes_do_not_count_as_lacked_by_a_newcomer() {
 fn a_writer_whose_clock_is_behind_hardly_lengthens_the_time_until_convergence() {
     let mut world = converged(2, 10);
     world.nodes[0].skew_ms = 3_600_000;
-    world.tell_wall(0);
+    world.send_wall(0);
     world.run(100 * S);
     world.write(1, vec![set("k", "v")]);
     world.run(S);
@@ -270,7 +270,7 @@ fn an_offline_member_receives_entries_from_the_log_when_it_returns() {
     world.start(2);
     heal(&mut world);
     assert_eq!(world.count(|event| matches!(event, Event::Applied { path: Path::Synced { .. }, .. })), 1);
-    assert_eq!(world.count(|event| matches!(event, Event::CellsDone { .. })), 0);
+    assert_eq!(world.count(|event| matches!(event, Event::TransferDone { .. })), 0);
 }
 
 #[test]
@@ -282,8 +282,8 @@ fn a_trace_lists_offline_members() {
     world.crash(1);
     world.handle(0, Input::Trace { request: RequestId(1_000), key: "k".parse().unwrap() });
     let members = &world.traces[&RequestId(1_000)].as_ref().unwrap().members;
-    assert_eq!(members[&id(1)], Footprint::Offline { holds: true });
-    assert_eq!(members[&id(2)], Footprint::Offline { holds: false });
+    assert_eq!(members[&id(1)], TraceStatus::Offline { holds: true });
+    assert_eq!(members[&id(2)], TraceStatus::Offline { holds: false });
 }
 
 fn stuck(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {
@@ -322,7 +322,7 @@ fn other_writes_that_flow_do_not_hide_a_stuck_one() {
 #[test]
 fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
     let mut world = converged(3, 18);
-    world.rules.link_us = 40_000..=40_000;
+    world.conditions.link_us = 40_000..=40_000;
     for n in 0..2_500 {
         world.write(n % 3, vec![increment("n", 1)]);
         world.run(30 * MS);

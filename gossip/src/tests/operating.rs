@@ -2,7 +2,7 @@
 //! small.
 
 use super::world::*;
-use crate::{Arrival, Diff, Event, Footprint, Input, Path, RequestId, Trace, TraceError, Wait};
+use crate::{Arrival, Diff, Event, Input, Path, RequestId, Trace, TraceError, TraceStatus, Wait};
 use chinwag_base::limits::TRACED_WRITES_MAX;
 use chinwag_crdt::{Read, Row};
 use std::collections::BTreeSet;
@@ -22,9 +22,9 @@ fn trace(world: &mut World, node: usize, key: &str) -> Result<Trace, TraceError>
     world.traces[&request].clone()
 }
 
-fn came(trace: &Trace, node: usize) -> Arrival {
+fn arrival(trace: &Trace, node: usize) -> Arrival {
     match trace.members[&id(node)] {
-        Footprint::Came(arrival) => arrival,
+        TraceStatus::Arrived(arrival) => arrival,
         other => panic!("{other:?}"),
     }
 }
@@ -37,7 +37,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     world.cut(1, 2);
     world.write(0, vec![set("k", "old")]);
     world.run(200 * MS);
-    world.tell_wall(0);
+    world.send_wall(0);
     let written = world.gossip(0).wall();
     world.write(0, vec![set("k", "v")]);
     world.run(3_000 * MS);
@@ -45,7 +45,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     world.run(100 * MS);
     let trace = trace(&mut world, 1, "k").unwrap();
     assert_eq!((trace.dot, trace.hlc.millis()), (dot(0, 1, 2), written.unix_ms()));
-    let (own, relayed, synced) = (came(&trace, 0), came(&trace, 1), came(&trace, 2));
+    let (own, relayed, synced) = (arrival(&trace, 0), arrival(&trace, 1), arrival(&trace, 2));
     assert_eq!((own.path, own.arrived), (Path::Local, written));
     assert_eq!(relayed.path, Path::Relayed { by: id(0) });
     assert_eq!(synced.path, Path::Synced { from: id(1) });
@@ -60,12 +60,12 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
 fn a_trace_shows_each_members_own_clock() {
     let mut world = World::new(2, 62);
     world.nodes[1].skew_ms = 3_600_000;
-    world.tell_wall(1);
+    world.send_wall(1);
     world.run(500 * MS);
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
     let trace = trace(&mut world, 0, "k").unwrap();
-    let apart = came(&trace, 1).arrived.unix_ms() - came(&trace, 0).arrived.unix_ms();
+    let apart = arrival(&trace, 1).arrived.unix_ms() - arrival(&trace, 0).arrived.unix_ms();
     assert!((3_600_000..3_600_020).contains(&apart), "{apart}");
 }
 
@@ -89,8 +89,11 @@ fn a_trace_lists_members_without_an_answer() {
     world.run(1_500 * MS);
     let trace = world.traces[&request].clone().unwrap();
     let of = |node: usize| trace.members[&id(node)];
-    assert_eq!((of(1), of(2), of(3)), (Footprint::Forgotten, Footprint::Silent, Footprint::Unconnected));
-    assert!(matches!(of(0), Footprint::Came(_)));
+    assert_eq!(
+        (of(1), of(2), of(3)),
+        (TraceStatus::Forgotten, TraceStatus::Silent, TraceStatus::Unconnected)
+    );
+    assert!(matches!(of(0), TraceStatus::Arrived(_)));
 }
 
 /// Only the latest writes are recorded; a delete is a write too.
@@ -125,7 +128,7 @@ fn a_trace_accepts_one_answer_per_asked_member() {
         world.handle(0, Input::Message { from, message });
     }
     let trace = world.traces[&request].clone().unwrap();
-    assert_eq!(trace.members[&id(1)], Footprint::Lacks, "its own first word");
+    assert_eq!(trace.members[&id(1)], TraceStatus::Lacks, "its own first word");
     world.handle(0, Input::Message { from: id(1), message: lie(1, true) });
     assert_eq!(world.traces.len(), 1);
 }
@@ -135,7 +138,7 @@ fn a_diff_shows_what_each_side_lacks() {
     let mut world = World::new(2, 66);
     world.run(500 * MS);
     let diff = |world: &World, of: usize| world.gossip(0).diff(id(of));
-    assert!(matches!(diff(&world, 1), Some(Diff { in_step: true, they_lack: 0, .. })));
+    assert!(matches!(diff(&world, 1), Some(Diff { in_sync: true, they_lack: 0, .. })));
     assert_eq!(diff(&world, 7), None);
     world.stop(1);
     world.write(0, vec![set("a", "1"), set("b", "1")]);
@@ -144,7 +147,7 @@ fn a_diff_shows_what_each_side_lacks() {
     let found = diff(&world, 1).unwrap();
     let keys: Vec<(&str, u64)> = found.keys.iter().map(|(key, n)| (key.as_str(), *n)).collect();
     assert_eq!((found.they_lack, keys, found.beyond_log), (3, vec![("a", 2), ("b", 1)], 0));
-    assert!(!found.in_step && found.told && found.we_lack.is_empty());
+    assert!(!found.in_sync && found.has_reported && found.we_lack.is_empty());
 }
 
 /// Writes that a peer claims to hold but couldn't deliver.
@@ -164,7 +167,7 @@ fn a_diff_names_whose_writes_we_lack() {
 
 #[test]
 fn a_diff_shows_what_the_log_no_longer_has() {
-    let mut world = super::transfer::forgetful(2, 68, usize::MAX);
+    let mut world = super::transfer::with_short_log(2, 68, usize::MAX);
     world.run(500 * MS);
     world.stop(1);
     for n in 0..50 {
@@ -189,21 +192,21 @@ fn a_checkpoint_is_written_on_request() {
     // By then each node knows that the other one holds the writes.
     world.run(3_000 * MS);
     assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (0, 20));
-    assert!(world.gossip(0).is_written_down());
-    world.handle(0, Input::WriteDown);
-    assert!(!world.gossip(0).is_written_down());
-    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_written_down());
+    assert!(world.gossip(0).is_checkpoint_done());
+    world.handle(0, Input::RequestCheckpoint);
+    assert!(!world.gossip(0).is_checkpoint_done());
+    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_checkpoint_done());
     assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (20, 0));
     assert!(world.gossip(0).log_waits_for().is_empty());
     // Without changes there is nothing to write.
-    world.handle(0, Input::WriteDown);
-    assert!(world.gossip(0).is_written_down());
+    world.handle(0, Input::RequestCheckpoint);
+    assert!(world.gossip(0).is_checkpoint_done());
 
     world.crash(1);
     world.write(0, vec![set("more", "v")]);
     world.run(100 * MS);
-    world.handle(0, Input::WriteDown);
-    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_written_down());
+    world.handle(0, Input::RequestCheckpoint);
+    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_checkpoint_done());
     assert_eq!(
         (world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()),
         (21, 1),
@@ -215,8 +218,8 @@ fn a_checkpoint_is_written_on_request() {
     assert!(world.gossip(0).log_waits_for().is_empty());
     world.write(0, vec![set("last", "v")]);
     world.run(100 * MS);
-    world.handle(0, Input::WriteDown);
-    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_written_down());
+    world.handle(0, Input::RequestCheckpoint);
+    world.run_until(100 * MS, "it is", |w| w.gossip(0).is_checkpoint_done());
     assert_eq!((world.gossip(0).replica().log_len(), world.nodes[0].disk.log_len()), (0, 0));
     let lost = |row: &Row| matches!(row, Row::Lost);
     assert!(!world.nodes[0].disk.rows().any(lost));
@@ -226,7 +229,7 @@ fn a_checkpoint_is_written_on_request() {
 fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
     let mut world = World::new(2, seed);
     world.nodes[1].skew_ms = skew_ms;
-    world.tell_wall(1);
+    world.send_wall(1);
     world.run(500 * MS);
     let mut waited = Vec::new();
     let mut write = |world: &mut World, node: usize, op| {
@@ -264,8 +267,8 @@ fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crd
             }));
         }
     }
-    let told = world.count(|event| matches!(event, Event::ClockAhead { .. }));
-    assert_eq!(told > 0, skew_ms > 0, "the skew is reported");
+    let reported = world.count(|event| matches!(event, Event::ClockAhead { .. }));
+    assert_eq!(reported > 0, skew_ms > 0, "the skew is reported");
     let (tokens, met) = waited.into_iter().unzip();
     (reads, tokens, met)
 }
@@ -285,7 +288,7 @@ fn clock_skew_orders_concurrent_writes_and_nothing_else() {
     for skew_ms in [0, 3_600_000] {
         let mut world = World::new(2, 70);
         world.nodes[1].skew_ms = skew_ms;
-        world.tell_wall(1);
+        world.send_wall(1);
         world.run(500 * MS);
         world.cut(0, 1);
         world.write(1, vec![set("k", "ahead")]);

@@ -43,15 +43,15 @@ fn convergence_is_reported_once_per_change() {
     assert_eq!(converged(&world), 8);
     for node in 0..4 {
         assert!(world.gossip(node).is_converged());
-        assert!(world.gossip(node).peers().all(|peer| peer.in_step && peer.behind == Some(0)));
+        assert!(world.gossip(node).peers().all(|peer| peer.in_sync && peer.behind == Some(0)));
     }
     let digest = world.gossip(0).replica().digest();
     let last = world.events.iter().rev().find_map(|(_, _, event)| match event {
         Event::Converged { digest, after, .. } => Some((*digest, *after)),
         _ => None,
     });
-    let (told, after) = last.unwrap();
-    assert_eq!(told, digest);
+    let (reported, after) = last.unwrap();
+    assert_eq!(reported, digest);
     assert!(after > 10 * MS && after < 150 * MS, "{after:?}");
 }
 
@@ -82,10 +82,10 @@ fn an_idle_round_costs_thirty_bytes() {
 fn lost_pushes_are_healed_by_an_exchange_that_the_gap_begins() {
     let mut world = World::new(2, 4);
     world.run(500 * MS);
-    world.rules.loss = 1.0;
+    world.conditions.loss = 1.0;
     world.write(0, vec![set("lost", "1")]);
     world.run(5 * MS);
-    world.rules.loss = 0.0;
+    world.conditions.loss = 0.0;
     world.write(0, vec![set("found", "2")]);
     let took = world.run_until(200 * MS, "the gap is filled", |w| w.is_settled());
     assert!(took > 20 * MS, "it was not lost: {took:?}");
@@ -104,10 +104,10 @@ fn a_summary_reveals_a_lost_push_that_leaves_no_gap() {
     world.start(1);
     world.connect_all();
     world.run(500 * MS);
-    world.rules.loss = 1.0;
+    world.conditions.loss = 1.0;
     world.write(0, vec![set("k", "v")]);
     world.run(6 * MS);
-    world.rules.loss = 0.0;
+    world.conditions.loss = 0.0;
     // Without any round, the summary shows that the two differ, repeatedly.
     world.run_until(300 * MS, "it is fetched", |w| w.is_settled());
     assert_eq!(world.traffic.pulled, 1);
@@ -167,9 +167,9 @@ fn a_lost_acknowledgement_does_not_hold_a_wait_for_long() {
     world.run(500 * MS);
     let request = world.write_and_wait(0, vec![set("k", "v")], Wait::All, Some(5_000 * MS));
     world.run_until(20 * MS, "the others have it", |w| w.is_settled());
-    world.rules.loss = 1.0;
+    world.conditions.loss = 1.0;
     world.run(100 * MS);
-    world.rules.loss = 0.0;
+    world.conditions.loss = 0.0;
     world.run_until(2_500 * MS, "summaries tell the same", |w| w.open_requests() == 0);
     assert!(world.written(request).met);
 }
@@ -193,10 +193,10 @@ fn a_cancelled_wait_is_not_answered() {
         world.read(1, "a").is_some() && world.read(1, "b").is_none(),
         "what had not been staged is not made"
     );
-    let at_disk = world.write(0, vec![set("c", "1")]);
-    world.cancel(0, at_disk);
+    let in_flight = world.write(0, vec![set("c", "1")]);
+    world.cancel(0, in_flight);
     world.run(100 * MS);
-    assert!([waiting, queued, at_disk].iter().all(|r| world.reply(*r).is_none()));
+    assert!([waiting, queued, in_flight].iter().all(|r| world.reply(*r).is_none()));
     assert!(world.read(1, "c").is_some(), "the batch being written is committed without an answer");
 }
 
@@ -205,7 +205,7 @@ fn a_wrong_clock_is_reported_occasionally_and_its_writes_are_kept() {
     let mut world = World::new(2, 10);
     world.run(100 * MS);
     world.nodes[0].skew_ms = 3_600_000;
-    world.tell_wall(0);
+    world.send_wall(0);
     for i in 0..5 {
         world.write(0, vec![set("k", &format!("{i}"))]);
         world.run(20 * MS);
@@ -259,7 +259,7 @@ fn a_full_bulk_lane_ends_the_exchange_and_not_the_peer() {
 #[test]
 fn under_steady_writes_little_travels_twice() {
     let mut world = World::new(5, 13);
-    world.rules.latency_us = 1_000..=10_000;
+    world.conditions.latency_us = 1_000..=10_000;
     world.run(2_000 * MS);
     world.traffic = Traffic::default();
     let mut writes = 0;
@@ -273,7 +273,7 @@ fn under_steady_writes_little_travels_twice() {
     assert!(traffic.pulled <= writes * 4 / 40, "{} of {} entries came twice", traffic.pulled, writes * 4);
     // Rounds and some additional exchanges, but not one for each difference that is merely in flight.
     assert!(traffic.by_name["compare"] <= 400, "{traffic:?}");
-    assert!(traffic.by_name.get("tell").is_none_or(|n| *n <= 10), "{traffic:?}");
+    assert!(traffic.by_name.get("want-clock").is_none_or(|n| *n <= 10), "{traffic:?}");
     assert_eq!(world.count(|e| matches!(e, Event::Overflow { .. } | Event::ExchangeAbandoned { .. })), 0);
 }
 

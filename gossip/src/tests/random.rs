@@ -13,7 +13,7 @@ const MS: Duration = Duration::from_millis(1);
 
 /// What a run did, to reject runs without any event.
 #[derive(Debug, Default, Clone, PartialEq)]
-struct Deeds {
+struct Stats {
     acknowledged: usize,
     crashes: usize,
     cuts: usize,
@@ -24,15 +24,15 @@ struct Deeds {
     trace: Vec<String>,
 }
 
-fn run(seed: u64, steps: usize) -> Deeds {
+fn run(seed: u64, steps: usize) -> Stats {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let nodes = rng.random_range(2..=5);
     let mut world = World::new(nodes, seed);
-    world.rules = Rules {
+    world.conditions = Conditions {
         latency_us: 200..=rng.random_range(1_000..40_000),
         loss: rng.random_range(0.0..0.5),
         fsync_us: 500..=rng.random_range(1_000..30_000),
-        ..Rules::default()
+        ..Conditions::default()
     };
     if rng.random_bool(0.7) {
         // Applies to nodes that start later too.
@@ -45,7 +45,7 @@ fn run(seed: u64, steps: usize) -> Deeds {
         }
         world.connect_all();
     }
-    let mut deeds = Deeds::default();
+    let mut stats = Stats::default();
     let mut removals: BTreeMap<RequestId, String> = BTreeMap::new();
     let mut increments: BTreeMap<RequestId, i64> = BTreeMap::new();
     let mut elements: BTreeMap<RequestId, String> = BTreeMap::new();
@@ -78,7 +78,7 @@ fn run(seed: u64, steps: usize) -> Deeds {
             }
             64..68 if world.is_up(node) => {
                 world.crash(node);
-                deeds.crashes += 1;
+                stats.crashes += 1;
             }
             68..80 if !world.is_up(node) => {
                 world.start(node);
@@ -86,7 +86,7 @@ fn run(seed: u64, steps: usize) -> Deeds {
             }
             80..85 => {
                 world.partition(&[node]);
-                deeds.cuts += 1;
+                stats.cuts += 1;
             }
             85..92 => world.connect_all(),
             92..94 => world.set_disk_full(node, true),
@@ -103,17 +103,17 @@ fn run(seed: u64, steps: usize) -> Deeds {
             matches!(&gone, Some(Read::Set(held)) if held.iter().any(|e| e.as_text() == Some(element)));
         assert!(!is_back || !matches!(world.reply(*request), Some(Ok(_))), "{element} is back");
     }
-    deeds.acknowledged = world.replies.values().filter(|(_, reply)| reply.is_ok()).count();
-    deeds.lost = world.traffic.lost;
-    deeds.sessions = world.count(|e| matches!(e, Event::CellsDone { .. }));
-    deeds.sessions_dropped = world.count(|e| matches!(e, Event::ExchangeAbandoned { .. }));
-    deeds.failed_commits = world.count(|e| matches!(e, Event::StorageFailed { .. }));
-    deeds.trace = world.events.iter().map(|event| format!("{event:?}")).collect();
-    deeds
+    stats.acknowledged = world.replies.values().filter(|(_, reply)| reply.is_ok()).count();
+    stats.lost = world.traffic.lost;
+    stats.sessions = world.count(|e| matches!(e, Event::TransferDone { .. }));
+    stats.sessions_dropped = world.count(|e| matches!(e, Event::ExchangeAbandoned { .. }));
+    stats.failed_commits = world.count(|e| matches!(e, Event::StorageFailed { .. }));
+    stats.trace = world.events.iter().map(|event| format!("{event:?}")).collect();
+    stats
 }
 
 fn heal(world: &mut World) {
-    world.rules.loss = 0.0;
+    world.conditions.loss = 0.0;
     for node in 0..world.nodes.len() {
         world.set_disk_full(node, false);
         if !world.is_up(node) {
@@ -125,8 +125,8 @@ fn heal(world: &mut World) {
     // Three rounds; a node whose disk has just failed skips one of them. With short logs, whole cells follow slice by
     // slice, possibly after a rest, from one peer or another.
     let is_short = world.config.log_bytes_max < 10_000;
-    let patience = if is_short { 60_000 } else { 4_000 };
-    world.run_until(patience * MS, "equal clocks after healing", |w| w.is_settled());
+    let timeout = if is_short { 60_000 } else { 4_000 };
+    world.run_until(timeout * MS, "equal clocks after healing", |w| w.is_settled());
     assert_eq!(world.digests().len(), 1, "equal clocks mean equal states");
     world.run(if is_short { 12_500 } else { 2_500 } * MS);
     assert_eq!(world.open_requests(), 0, "every client has its answer");
@@ -144,7 +144,7 @@ fn is_wrong(event: &Event) -> bool {
         event,
         Event::MessageRefused { .. }
             | Event::EntryRefused { .. }
-            | Event::CellsRefused { .. }
+            | Event::TransferRefused { .. }
             | Event::Corrupt { .. }
     )
 }
@@ -193,15 +193,15 @@ fn one_seed_has_one_trace() {
 
 #[test]
 fn the_runs_contain_all_kinds_of_events() {
-    let mut sum = Deeds::default();
+    let mut sum = Stats::default();
     for seed in 100..110 {
-        let deeds = run(seed, 80);
-        sum.acknowledged += deeds.acknowledged;
-        sum.crashes += deeds.crashes;
-        sum.cuts += deeds.cuts;
-        sum.lost += deeds.lost;
-        sum.failed_commits += deeds.failed_commits;
-        sum.sessions += deeds.sessions;
+        let stats = run(seed, 80);
+        sum.acknowledged += stats.acknowledged;
+        sum.crashes += stats.crashes;
+        sum.cuts += stats.cuts;
+        sum.lost += stats.lost;
+        sum.failed_commits += stats.failed_commits;
+        sum.sessions += stats.sessions;
     }
     assert!(sum.sessions > 20, "{sum:?}");
     assert!(sum.acknowledged > 200 && sum.crashes > 10 && sum.cuts > 10, "{sum:?}");

@@ -1,10 +1,10 @@
 //! What whole cells take away on a peer's word is saved first.
 
-use super::transfer::{forgetful, settle};
+use super::transfer::{settle, with_short_log};
 use super::world::*;
 use crate::{Event, Input, Message, Report, Summary};
 use chinwag_base::Digest;
-use chinwag_crdt::{Clock, Extent, Promise, Read, Replaced, Slice};
+use chinwag_crdt::{Clock, Extent, Read, Replaced, Slice, TransferContext};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -32,13 +32,13 @@ fn overlay(count: usize) -> World {
     world
 }
 
-fn hear(world: &mut World, message: Message) {
+fn receive(world: &mut World, message: Message) {
     world.handle(0, Input::Message { from: id(3), message });
 }
 
 /// The last question for cells that node 0 has asked.
-fn question(world: &World) -> u32 {
-    world.gossip(0).last_questions().1
+fn last_cell_request(world: &World) -> u32 {
+    world.gossip(0).last_request_numbers().1
 }
 
 /// The fourth claims a write, says that its log is cut, promises a clock that covers everything, and tells no cells.
@@ -47,22 +47,25 @@ fn lie(world: &mut World) {
     clock.insert(dot(3, 1, 1));
     world.connect_impostor(0, 3);
     let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
-    let told = clock.clone();
-    hear(world, Message::Report(Report { summary, since: None, clock: told, more: false, ask: false }));
-    let (chunk, _) = world.gossip(0).last_questions();
-    hear(world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).coming().is_some());
-    let promise = Some(promise(clock));
-    let number = question(world);
-    hear(world, Message::Promise { number, promise, cells: 0, symbols: Vec::new() });
+    let reported = clock.clone();
+    receive(
+        world,
+        Message::Report(Report { summary, since: None, clock: reported, more: false, ask: false }),
+    );
+    let (chunk, _) = world.gossip(0).last_request_numbers();
+    receive(world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    let context = Some(context_of(clock));
+    let number = last_cell_request(world);
+    receive(world, Message::Context { number, context, cells: 0, symbols: Vec::new() });
     world.run(50 * MS);
     let slice = Slice { extent: Extent::Range { after: None, until: None }, cells: Vec::new() };
-    let number = question(world);
-    hear(world, Message::Slice { number, slice, left: BTreeSet::new(), stale: false });
+    let number = last_cell_request(world);
+    receive(world, Message::Slice { number, slice, left: BTreeSet::new(), stale: false });
 }
 
-fn promise(clock: Clock) -> Promise {
-    Promise { clock, ..Promise::default() }
+fn context_of(clock: Clock) -> TransferContext {
+    TransferContext { clock, ..TransferContext::default() }
 }
 
 #[test]
@@ -100,13 +103,16 @@ fn a_promise_alone_deletes_nothing_that_is_not_saved() {
     let mut more = clock.clone();
     more.insert(dot(3, 1, 1));
     let summary = Summary { number: 900, clock: more.digest(), state: Digest::EMPTY, unsettled: false };
-    hear(&mut world, Message::Report(Report { summary, since: None, clock: more, more: false, ask: false }));
-    let (chunk, _) = world.gossip(0).last_questions();
-    hear(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).coming().is_some());
-    let promise = Promise { doomed: vec![(dot(1, 1, 1), key)], ..promise(clock) };
-    let number = question(&world);
-    hear(&mut world, Message::Promise { number, promise: Some(promise), cells: 0, symbols: Vec::new() });
+    receive(
+        &mut world,
+        Message::Report(Report { summary, since: None, clock: more, more: false, ask: false }),
+    );
+    let (chunk, _) = world.gossip(0).last_request_numbers();
+    receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    let context = TransferContext { pending_removals: vec![(dot(1, 1, 1), key)], ..context_of(clock) };
+    let number = last_cell_request(&world);
+    receive(&mut world, Message::Context { number, context: Some(context), cells: 0, symbols: Vec::new() });
     world.run(50 * MS);
     assert_eq!(world.read(0, "k001"), None);
     assert_eq!(keys(&world.nodes[0].replaced), BTreeSet::from(["k001".to_owned()]));
@@ -130,7 +136,7 @@ fn what_cannot_be_saved_is_not_taken_away() {
 /// After an honest absence: what is gone is deleted, and what has a new value is overwritten.
 #[test]
 fn after_an_absence_what_is_gone_is_told_from_what_has_a_new_value() {
-    let mut world = forgetful(2, 91, 2_000);
+    let mut world = with_short_log(2, 91, 2_000);
     let batch = |from: usize, value: &str| -> Vec<_> {
         (from..from + 50).map(|i| set(&format!("k{i:03}"), value)).collect()
     };
@@ -158,8 +164,8 @@ fn after_an_absence_what_is_gone_is_told_from_what_has_a_new_value() {
     let overwritten = keys(&overwritten);
     assert!(overwritten.is_subset(&newer) && overwritten.len() > 40, "{overwritten:?}");
     assert!(overwritten.contains("m"));
-    let told = |event: &Event| matches!(event, Event::Replaced { overwritten, .. } if *overwritten > 0);
-    assert!(world.count(told) > 0);
+    let reported = |event: &Event| matches!(event, Event::Replaced { overwritten, .. } if *overwritten > 0);
+    assert!(world.count(reported) > 0);
     let was = |key: &str| &replaced.iter().find(|replaced| replaced.key.as_str() == key).unwrap().was;
     assert_eq!(was("n"), &Read::Counter(7));
     assert!(
@@ -182,13 +188,16 @@ fn a_false_promise_without_cells_leaves_no_lasting_difference() {
     world.connect_impostor(0, 3);
     let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
     let report = Report { summary, since: None, clock: clock.clone(), more: false, ask: false };
-    hear(&mut world, Message::Report(report));
-    let (chunk, _) = world.gossip(0).last_questions();
-    hear(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).coming().is_some());
-    let symbols = world.gossip(0).replica().sketch().symbols()[..8].iter().map(|it| it.told()).collect();
-    let number = question(&world);
-    hear(&mut world, Message::Promise { number, promise: Some(promise(clock.clone())), cells: 20, symbols });
+    receive(&mut world, Message::Report(report));
+    let (chunk, _) = world.gossip(0).last_request_numbers();
+    receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    let symbols = world.gossip(0).replica().sketch().symbols()[..8].iter().map(|it| it.truncated()).collect();
+    let number = last_cell_request(&world);
+    receive(
+        &mut world,
+        Message::Context { number, context: Some(context_of(clock.clone())), cells: 20, symbols },
+    );
     world.run(50 * MS);
     assert_eq!(world.gossip(0).replica().clock(), &clock);
 

@@ -1,6 +1,6 @@
 //! First contact between replicas with large clocks, and reports of clocks under faults.
 
-use super::hostile::{deletion, lives, stranger};
+use super::hostile::{deletion, generations, unknown_replica};
 use super::world::*;
 use crate::PeerView;
 use chinwag_base::Lane;
@@ -21,11 +21,11 @@ fn know_each_other(world: &World) -> bool {
 fn a_nearly_empty_peer_gets_the_whole_clock_at_once() {
     let mut world = World::new(2, 82);
     world.crash_with(0, false);
-    lives(3_000).for_each(|dot| world.nodes[0].plant(deletion(dot)));
+    generations(3_000).for_each(|dot| world.nodes[0].plant(deletion(dot)));
     world.start(0);
     world.connect_all();
     world.run_until(5_000 * MS, "the newcomer has all of it", |w| w.is_settled() && know_each_other(w));
-    assert!(!world.traffic.by_name.contains_key("tell"));
+    assert!(!world.traffic.by_name.contains_key("want-clock"));
     // After that, only changes are sent.
     let before = world.traffic.bytes[&Lane::Bulk];
     world.write(0, vec![set("k", "v")]);
@@ -42,19 +42,19 @@ fn faults_never_make_a_node_overestimate_a_peer() {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes = rng.random_range(2..=3);
         let mut world = World::new(nodes, seed);
-        world.rules = Rules {
+        world.conditions = Conditions {
             latency_us: 200..=rng.random_range(1_000..60_000),
             loss: rng.random_range(0.3..1.0),
             fsync_us: 500..=rng.random_range(1_000..30_000),
             full: [0.0, 0.05, 0.2][rng.random_range(0..3)],
-            ..Rules::default()
+            ..Conditions::default()
         };
         let shared = rng.random_range(0..300);
         for node in 0..nodes {
             world.crash_with(node, false);
-            lives(shared).for_each(|dot| world.nodes[node].plant(deletion(dot)));
+            generations(shared).for_each(|dot| world.nodes[node].plant(deletion(dot)));
             let own = [0, 3, 40, 300][rng.random_range(0..4)];
-            let own = (0..own).map(|n| Dot::new(stranger(node as u64 * 1_000 + n), 1));
+            let own = (0..own).map(|n| Dot::new(unknown_replica(node as u64 * 1_000 + n), 1));
             own.for_each(|dot| world.nodes[node].plant(deletion(dot)));
             world.start(node);
         }
@@ -75,8 +75,8 @@ fn faults_never_make_a_node_overestimate_a_peer() {
             world.run(rng.random_range(0..80) * MS);
             no_node_overestimates_a_peer(&world);
         }
-        world.rules.full = 0.0;
-        world.rules.loss = [0.0, 1.0][rng.random_range(0..2)];
+        world.conditions.full = 0.0;
+        world.conditions.loss = [0.0, 1.0][rng.random_range(0..2)];
         (0..nodes).filter(|n| !world.is_up(*n)).collect::<Vec<_>>().into_iter().for_each(|n| world.start(n));
         world.connect_all();
         world.run_until(20_000 * MS, "they hold the same", |w| w.is_settled());

@@ -9,7 +9,7 @@ use std::time::Duration;
 const MS: Duration = Duration::from_millis(1);
 
 /// Nodes with a very short log.
-pub(super) fn forgetful(nodes: usize, seed: u64, slice_bytes: usize) -> World {
+pub(super) fn with_short_log(nodes: usize, seed: u64, slice_bytes: usize) -> World {
     let mut world = World::unconnected(nodes, seed);
     world.config.log_bytes_max = 1_000;
     world.config.slice_bytes_max = slice_bytes;
@@ -24,7 +24,7 @@ pub(super) fn forgetful(nodes: usize, seed: u64, slice_bytes: usize) -> World {
 
 /// Two nodes that have just been connected: node 0 holds this many keys, and node 1 none.
 pub(super) fn behind(keys: usize) -> World {
-    let mut world = forgetful(2, 7, 300);
+    let mut world = with_short_log(2, 7, 300);
     world.cut(0, 1);
     for i in 0..keys {
         world.write(0, vec![set(&format!("k{i}"), "v")]);
@@ -35,7 +35,7 @@ pub(super) fn behind(keys: usize) -> World {
 }
 
 fn sessions(world: &World) -> usize {
-    world.count(|event| matches!(event, Event::CellsDone { .. }))
+    world.count(|event| matches!(event, Event::TransferDone { .. }))
 }
 
 pub(super) fn settle(world: &mut World) {
@@ -61,7 +61,7 @@ fn a_single_node_keeps_no_log_and_a_newcomer_gets_all_cells() {
 /// A returning node receives only the differing cells; the cost doesn't depend on the total state.
 #[test]
 fn a_small_difference_costs_little() {
-    let mut world = forgetful(2, 2, usize::MAX);
+    let mut world = with_short_log(2, 2, usize::MAX);
     for i in 0..3_000 {
         world.write(0, vec![set(&format!("key/{i:05}"), &"v".repeat(50))]);
         world.run(MS);
@@ -88,7 +88,7 @@ fn a_small_difference_costs_little() {
 /// A changed cell has different ids on the two sides.
 #[test]
 fn many_cells_that_changed_are_found_too() {
-    let mut world = forgetful(2, 3, usize::MAX);
+    let mut world = with_short_log(2, 3, usize::MAX);
     let batch = |value: &str, from: usize, to: usize| -> Vec<_> {
         (from..to).map(|i| set(&format!("key/{i:05}"), value)).collect()
     };
@@ -117,7 +117,7 @@ fn many_cells_that_changed_are_found_too() {
 /// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, it makes a new promise.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
-    let mut world = forgetful(2, 3, usize::MAX);
+    let mut world = with_short_log(2, 3, usize::MAX);
     let batch = |value: &str, from: usize| -> Vec<_> {
         (from..from + 50).map(|i| set(&format!("key/{i:05}"), value)).collect()
     };
@@ -133,7 +133,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     }
     world.run(1_000 * MS);
     let count = |world: &World, name: &str| world.traffic.by_name.get(name).copied().unwrap_or(0);
-    let before = (sessions(&world), count(&world, "promise"), world.traffic.bytes[&Lane::Bulk]);
+    let before = (sessions(&world), count(&world, "context"), world.traffic.bytes[&Lane::Bulk]);
     world.connect_all();
     let mut writes = 0;
     while sessions(&world) == before.0 {
@@ -142,8 +142,8 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
         world.run(2 * MS);
         assert!(writes < 2_000);
     }
-    let promises = count(&world, "promise") - before.1;
-    assert!(count(&world, "further") >= 1 && promises >= 2, "{:?}", world.traffic);
+    let contexts = count(&world, "context") - before.1;
+    assert!(count(&world, "more-symbols") >= 1 && contexts >= 2, "{:?}", world.traffic);
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.2;
     settle(&mut world);
     assert_eq!(sessions(&world) - before.0, 1, "one session for all of it");
@@ -154,7 +154,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
 /// The peer of a session dies, and another one continues it.
 #[test]
 fn a_session_outlives_its_peer() {
-    let mut world = forgetful(3, 5, 300);
+    let mut world = with_short_log(3, 5, 300);
     world.cut(0, 2);
     world.cut(1, 2);
     for i in 0..2_500 {
@@ -177,7 +177,7 @@ fn a_session_outlives_its_peer() {
 
 /// Three nodes, the last of which lacks 2,500 writes that the others' logs no longer have.
 fn one_far_behind() -> World {
-    let mut world = forgetful(3, 5, 300);
+    let mut world = with_short_log(3, 5, 300);
     world.partition(&[2]);
     for i in 0..2_500 {
         world.write(0, vec![set(&format!("k{i}"), "v")]);
@@ -200,17 +200,17 @@ fn a_session_that_no_peer_can_continue_is_abandoned_soon() {
     }
     world.connect(0, 2);
     world.run_until(5_000 * MS, "the session has begun", |w| w.gossip(2).replica().len() > 200);
-    let promised = |w: &World| w.gossip(2).replica().session().map(|session| session.clock.clone());
-    let first = promised(&world);
+    let transfer_clock = |w: &World| w.gossip(2).replica().session().map(|session| session.clock.clone());
+    let first = transfer_clock(&world);
     assert!(first.is_some() && world.gossip(2).replica().len() < 2_000);
     world.crash(0);
     world.lose_disk(0);
     // While alone, the node keeps its promise, because a suitable peer may still connect.
     world.run(10_000 * MS);
-    assert_eq!(promised(&world), first);
+    assert_eq!(transfer_clock(&world), first);
     world.start(0);
     world.connect_all();
-    world.run_until(5_000 * MS, "it is given up", |w| promised(w) != first);
+    world.run_until(5_000 * MS, "it is given up", |w| transfer_clock(w) != first);
     world.run_until(60_000 * MS, "all agree", |w| w.is_settled() && w.digests().len() == 1);
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
@@ -254,7 +254,7 @@ fn a_session_outlives_a_restart() {
 /// Values deleted during a long absence don't return with the absent member, and its own writes are kept.
 #[test]
 fn a_long_absent_member_revives_nothing_and_loses_nothing() {
-    let mut world = forgetful(3, 10, 2_000);
+    let mut world = with_short_log(3, 10, 2_000);
     for i in 0..100 {
         world.write(0, vec![set(&format!("k{i}"), "old"), add("set", &format!("e{i}")), increment("n", 1)]);
     }
@@ -339,7 +339,7 @@ fn what_is_deleted_leaves_nothing_behind() {
 /// spread to other members.
 #[test]
 fn equal_clocks_with_different_states_are_reported_without_further_loss() {
-    let mut world = forgetful(3, 13, 2_000);
+    let mut world = with_short_log(3, 13, 2_000);
     for i in 0..100 {
         world.write(0, vec![set(&format!("k{i:02}"), "x")]);
         world.run(10 * MS);
@@ -360,7 +360,7 @@ fn equal_clocks_with_different_states_are_reported_without_further_loss() {
 /// With constant writes there are always entries to fetch from a log. The transfer of whole cells starts all the same.
 #[test]
 fn a_session_begins_although_others_write_all_the_time() {
-    let mut world = forgetful(3, 15, usize::MAX);
+    let mut world = with_short_log(3, 15, usize::MAX);
     world.partition(&[2]);
     for i in 0..200 {
         world.write(0, vec![set(&format!("k{i}"), "v")]);

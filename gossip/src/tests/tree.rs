@@ -28,7 +28,7 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
 /// `nodes` nodes on links of 5 to 25 ms, with enough writes to have formed a tree.
 fn grown(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::unconnected(nodes, seed);
-    (world.rules.link_us, world.rules.latency_us) = (5_000..=25_000, 0..=500);
+    (world.conditions.link_us, world.conditions.latency_us) = (5_000..=25_000, 0..=500);
     if links == 0 {
         world.connect_all();
     } else {
@@ -94,7 +94,7 @@ fn forwarding_does_not_wait_for_the_disk() {
         world.connect(node - 1, node);
     }
     world.run(2_000 * MS);
-    (world.rules.latency_us, world.rules.fsync_us) = (1_000..=1_000, 40_000..=40_000);
+    (world.conditions.latency_us, world.conditions.fsync_us) = (1_000..=1_000, 40_000..=40_000);
     world.write(0, vec![set("k", "v")]);
     let took = world.run_until(500 * MS, "the far end has it", |w| w.is_settled());
     // The writer's fsync, seven hops, and the last node's fsync.
@@ -125,7 +125,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         world.run(350 * MS);
     }
     // Nodes that the old tree no longer reached are part of the new one, which is a tree again.
-    world.run(world.config.trouble + 2_000 * MS);
+    world.run(world.config.dual_path_duration + 2_000 * MS);
     for i in 0..10 {
         world.write(up[i * 11 % up.len()], vec![set("k", &format!("then {i}"))]);
         world.run(1_000 * MS);
@@ -143,7 +143,7 @@ fn a_lossy_network_is_fast_and_the_tree_recovers_after_it() {
     let (mut relays, mut edges_left) = (0, 0);
     for seed in 5..8 {
         let mut world = grown(60, 8, seed);
-        world.rules.loss = 0.05;
+        world.conditions.loss = 0.05;
         let mut slowest = Duration::ZERO;
         for i in 0..60 {
             world.write(i * 13 % 60, vec![set("k", &format!("{i}"))]);
@@ -156,8 +156,8 @@ fn a_lossy_network_is_fast_and_the_tree_recovers_after_it() {
         assert!(world.traffic.lost > 100 && named(&world, "graft") > 10, "{:?}", world.traffic);
         // Along two paths at least, so that few entries had to be fetched, and soon.
         assert!(slowest <= 500 * MS, "{slowest:?}");
-        world.rules.loss = 0.0;
-        world.run(world.config.trouble + 2_000 * MS);
+        world.conditions.loss = 0.0;
+        world.run(world.config.dual_path_duration + 2_000 * MS);
         for i in 0..20 {
             if i == 10 {
                 world.traffic = Traffic::default();
@@ -256,7 +256,7 @@ fn impossible_relays_are_refused_with_their_violation() {
             _ => None,
         })
         .collect();
-    assert_eq!(refused, [Refusal::BogusClock, Refusal::EarlierLife]);
+    assert_eq!(refused, [Refusal::BogusClock, Refusal::StaleGeneration]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub(super) const WALL_START_MS: u64 = 1_800_000_000_000;
 
 /// Properties of the world, which may be changed while it runs.
 #[derive(Debug, Clone)]
-pub(super) struct Rules {
+pub(super) struct Conditions {
     /// Latency of each frame.
     pub(super) latency_us: RangeInclusive<u64>,
     /// Constant latency of each connection, added to the frame's.
@@ -36,15 +36,15 @@ pub(super) struct Rules {
     pub(super) full: f64,
 }
 
-impl Default for Rules {
+impl Default for Conditions {
     fn default() -> Self {
-        Rules { latency_us: 500..=5_000, link_us: 0..=0, loss: 0.0, fsync_us: 1_000..=4_000, full: 0.0 }
+        Conditions { latency_us: 500..=5_000, link_us: 0..=0, loss: 0.0, fsync_us: 1_000..=4_000, full: 0.0 }
     }
 }
 
 /// What happens at a node after a delay.
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     Arrive {
         from: usize,
         connection: u64,
@@ -70,14 +70,14 @@ pub(super) struct Node {
     pub(super) disk: MemoryStore,
     /// The clock of the writes on disk.
     pub(super) durable: Clock,
-    promised: Clock,
-    at_disk: Option<(BatchId, u64, Vec<Row>)>,
+    transfer_clock: Clock,
+    in_flight: Option<(BatchId, u64, Vec<Row>)>,
     pub(super) disk_is_full: bool,
     /// What was saved before it went.
     pub(super) replaced: Vec<Replaced>,
     /// Nothing more can be saved so.
     pub(super) cannot_save: bool,
-    pub(super) life: u64,
+    pub(super) generation: u64,
     pub(super) skew_ms: u64,
 }
 
@@ -93,9 +93,9 @@ pub(super) struct Traffic {
 }
 
 pub(super) struct World {
-    pub(super) hosts: Hosts<Gossip, Happening>,
+    pub(super) hosts: Hosts<Gossip, SimEvent>,
     pub(super) nodes: Vec<Node>,
-    pub(super) rules: Rules,
+    pub(super) conditions: Conditions,
     pub(super) config: Config,
     pub(super) traffic: Traffic,
     pub(super) events: Vec<(Moment, usize, Event)>,
@@ -141,7 +141,7 @@ impl World {
         let mut world = World {
             hosts: Hosts::new(seed, 0..0),
             nodes: Vec::new(),
-            rules: Rules::default(),
+            conditions: Conditions::default(),
             config,
             traffic: Traffic::default(),
             events: Vec::new(),
@@ -157,7 +157,7 @@ impl World {
             world.add();
             world.boot(node);
         }
-        world.tell_members();
+        world.send_members();
         world
     }
 
@@ -185,19 +185,19 @@ impl World {
     /// Starts a node from its disk with a new generation, unconnected.
     pub(super) fn start(&mut self, node: usize) {
         self.boot(node);
-        self.tell_members();
+        self.send_members();
     }
 
     fn boot(&mut self, node: usize) {
         let seed = self.hosts.rng().random();
         let state = &mut self.nodes[node];
-        state.life += 1;
-        let replica = ReplicaId { node: id(node), generation: Generation::new(state.life) };
+        state.generation += 1;
+        let replica = ReplicaId { node: id(node), generation: Generation::new(state.generation) };
         let recovered = state.disk.read();
         let gossip = Gossip::new(self.config.clone(), replica, signer(), recovered, seed, self.hosts.now());
         assert_eq!(*gossip.replica().clock(), state.durable, "what was durable is there again");
         chinwag_world::World::start(self, node, gossip);
-        self.tell_wall(node);
+        self.send_wall(node);
     }
 
     /// kill -9. The batch being written may or may not survive.
@@ -212,11 +212,11 @@ impl World {
         }
         self.hosts.stop(node);
         let state = &mut self.nodes[node];
-        let at_disk = state.at_disk.take();
-        if at_disk_survives && let Some((_, first, rows)) = at_disk {
-            state.write_down(first, &rows);
+        let in_flight = state.in_flight.take();
+        if at_disk_survives && let Some((_, first, rows)) = in_flight {
+            state.persist(first, &rows);
         }
-        self.tell_members();
+        self.send_members();
     }
 
     /// Restarts an idle node, which stores its acknowledged clocks first.
@@ -236,7 +236,7 @@ impl World {
     pub(super) fn resume(&mut self, node: usize) {
         let mut held = self.hosts.resume(node);
         let is_gossip = |due: &Due<_, _>| match due {
-            Due::Event(Happening::Arrive { message, .. }) => message.lane() == Lane::Gossip,
+            Due::Event(SimEvent::Arrive { message, .. }) => message.lane() == Lane::Gossip,
             _ => false,
         };
         let mut dropped =
@@ -261,13 +261,13 @@ impl World {
         self.nodes[node].disk_is_full = full;
     }
 
-    pub(super) fn tell_wall(&mut self, node: usize) {
+    pub(super) fn send_wall(&mut self, node: usize) {
         let wall =
             WallTime::from_unix_ms(WALL_START_MS + self.hosts.now().as_millis() + self.nodes[node].skew_ms);
         self.handle(node, Input::Wall(wall));
     }
 
-    pub(super) fn tell_members(&mut self) {
+    pub(super) fn send_members(&mut self) {
         let members = self.members();
         for node in self.hosts.up() {
             self.handle(node, Input::Members { members: members.clone() });
@@ -287,7 +287,7 @@ impl World {
 
     pub(super) fn members(&self) -> Vec<Member> {
         let member = |n: usize| {
-            let generation = Generation::new(self.nodes[n].life);
+            let generation = Generation::new(self.nodes[n].generation);
             let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
             Member { node: id(n), alive: self.is_up(n), stopped: false, generation, role }
         };
@@ -360,21 +360,25 @@ impl World {
         let to = self.hosts.host_of(&to).expect("cores send to members only");
         let connection = self.connections.get(&pair(from, to)).copied();
         let connection = connection.expect("cores send to connected peers only");
-        if lane == Lane::Gossip && self.hosts.rng().random_bool(self.rules.loss) {
+        if lane == Lane::Gossip && self.hosts.rng().random_bool(self.conditions.loss) {
             self.traffic.lost += 1;
             return;
         }
-        if lane == Lane::Bulk && self.rules.full > 0.0 && self.hosts.rng().random_bool(self.rules.full) {
-            return self.hosts.put(self.hosts.now(), from, Happening::Refused { to, connection });
+        if lane == Lane::Bulk
+            && self.conditions.full > 0.0
+            && self.hosts.rng().random_bool(self.conditions.full)
+        {
+            return self.hosts.put(self.hosts.now(), from, SimEvent::Refused { to, connection });
         }
-        let latency = Duration::from_micros(self.hosts.rng().random_range(self.rules.latency_us.clone()));
+        let latency =
+            Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
         let mut at = self.hosts.now() + self.link(from, to) + latency;
         if lane == Lane::Bulk {
             let last = self.bulk_arrives.entry((from, to)).or_default();
             at = at.max(*last);
             *last = at;
         }
-        self.hosts.put(at, to, Happening::Arrive { from, connection, message: message.into() });
+        self.hosts.put(at, to, SimEvent::Arrive { from, connection, message: message.into() });
     }
 
     /// Checks that the message claims and contains only what is on the sender's disk.
@@ -407,16 +411,16 @@ impl World {
                 let summary = Summary { number, clock: durable.digest(), state, unsettled };
                 assert_eq!(*both, summary.both());
             }
-            Message::Promise { promise: Some(promise), .. } => {
+            Message::Context { context: Some(context), .. } => {
                 let is_last_piece = self.traffic.by_name.contains_key("piece");
-                assert!(promise.clock == *durable || is_last_piece && durable.contains_all(&promise.clock));
+                assert!(context.clock == *durable || is_last_piece && durable.contains_all(&context.clock));
             }
             Message::Piece { piece, .. } => assert!(durable.contains_all(&piece.clock)),
             Message::NextPiece { .. } => {}
-            Message::Same { .. } | Message::Tell | Message::Want { .. } => {}
-            Message::Open { .. } | Message::Promise { .. } | Message::Cells { .. } => {}
-            Message::Further { .. } | Message::Symbols { .. } => {}
-            Message::More { .. } | Message::Slice { .. } => {}
+            Message::Same { .. } | Message::WantClock | Message::Want { .. } => {}
+            Message::Open { .. } | Message::Context { .. } | Message::Cells { .. } => {}
+            Message::MoreSymbols { .. } | Message::Symbols { .. } => {}
+            Message::NextSlice { .. } | Message::Slice { .. } => {}
             Message::Trace { .. } | Message::Traced { .. } => {}
         }
     }
@@ -425,7 +429,7 @@ impl World {
     fn link(&self, a: usize, b: usize) -> Duration {
         let (a, b) = pair(a, b);
         let mut rng = ChaCha8Rng::seed_from_u64((a as u64) << 32 | b as u64);
-        Duration::from_micros(rng.random_range(self.rules.link_us.clone()))
+        Duration::from_micros(rng.random_range(self.conditions.link_us.clone()))
     }
 
     // ---- clients
@@ -439,12 +443,12 @@ impl World {
         node: usize,
         ops: Vec<Op>,
         wait: Wait,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> RequestId {
         self.number += 1;
         let request = RequestId(self.number);
-        self.asked.insert(request, (node, self.nodes[node].life));
-        let wait_until = patience.map(|p| self.hosts.now() + p);
+        self.asked.insert(request, (node, self.nodes[node].generation));
+        let wait_until = timeout.map(|p| self.hosts.now() + p);
         self.handle(node, Input::Write { request, ops, wait, wait_until });
         request
     }
@@ -489,16 +493,16 @@ impl World {
     pub(super) fn open_requests(&self) -> usize {
         self.asked
             .values()
-            .filter(|(node, life)| self.is_up(*node) && self.nodes[*node].life == *life)
+            .filter(|(node, generation)| self.is_up(*node) && self.nodes[*node].generation == *generation)
             .count()
     }
 }
 
 impl chinwag_world::World for World {
     type Core = Gossip;
-    type Event = Happening;
+    type Event = SimEvent;
 
-    fn hosts(&mut self) -> &mut Hosts<Gossip, Happening> {
+    fn hosts(&mut self) -> &mut Hosts<Gossip, SimEvent> {
         &mut self.hosts
     }
 
@@ -510,7 +514,7 @@ impl chinwag_world::World for World {
             }
             Output::Persist { batch, first, rows, replaced } => {
                 let state = &mut self.nodes[node];
-                assert!(state.at_disk.is_none(), "one batch is at the disk at a time");
+                assert!(state.in_flight.is_none(), "one batch is at the disk at a time");
                 if state.cannot_save && !replaced.is_empty() {
                     let why = "no room for what is deleted".to_owned();
                     return self.handle(node, Input::PersistFailed { batch, why });
@@ -519,16 +523,16 @@ impl chinwag_world::World for World {
                 assert!(!rows.is_empty());
                 let limit = 2 * ENTRY_BYTES_MAX;
                 assert!(rows.iter().all(|row| codec::encode(row).len() <= limit), "a row has a bound");
-                state.at_disk = Some((batch, first, rows));
-                self.hosts.put_after(self.rules.fsync_us.clone(), node, Happening::Fsynced { batch });
+                state.in_flight = Some((batch, first, rows));
+                self.hosts.put_after(self.conditions.fsync_us.clone(), node, SimEvent::Fsynced { batch });
             }
             Output::Checkpoint { checkpoint, cut } => {
-                let done = Happening::Checkpointed { checkpoint, cut };
-                self.hosts.put_after(self.rules.fsync_us.clone(), node, done);
+                let done = SimEvent::Checkpointed { checkpoint, cut };
+                self.hosts.put_after(self.conditions.fsync_us.clone(), node, done);
             }
             Output::Reply { request, reply: crate::Reply::Written(reply) } => {
                 let asked = self.asked.remove(&request);
-                assert_eq!(asked, Some((node, self.nodes[node].life)), "one answer for each request");
+                assert_eq!(asked, Some((node, self.nodes[node].generation)), "one answer for each request");
                 self.replies.insert(request, (now, reply));
             }
             Output::Reply { request, reply: crate::Reply::Traced(trace) } => {
@@ -539,30 +543,30 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, node: usize, happening: Happening) {
+    fn happen(&mut self, node: usize, event: SimEvent) {
         let why = || "no space left on device".to_owned();
-        match happening {
-            Happening::Arrive { from, connection, message } => {
+        match event {
+            SimEvent::Arrive { from, connection, message } => {
                 if self.connections.get(&pair(from, node)) == Some(&connection) {
                     self.handle(node, Input::Message { from: id(from), message: *message });
                 }
             }
-            Happening::Refused { to, connection } => {
+            SimEvent::Refused { to, connection } => {
                 if self.connections.get(&pair(node, to)) == Some(&connection) {
                     self.handle(node, Input::SendRefused { to: id(to), lane: Lane::Bulk });
                 }
             }
-            Happening::Fsynced { batch } => {
+            SimEvent::Fsynced { batch } => {
                 let state = &mut self.nodes[node];
-                let (at_disk, first, rows) = state.at_disk.take().expect("a batch is at the disk");
-                assert_eq!(at_disk, batch);
+                let (in_flight, first, rows) = state.in_flight.take().expect("a batch is at the disk");
+                assert_eq!(in_flight, batch);
                 if state.disk_is_full {
                     return self.handle(node, Input::PersistFailed { batch, why: why() });
                 }
-                state.write_down(first, &rows);
+                state.persist(first, &rows);
                 self.handle(node, Input::Persisted { batch });
             }
-            Happening::Checkpointed { checkpoint, cut } => {
+            SimEvent::Checkpointed { checkpoint, cut } => {
                 let state = &mut self.nodes[node];
                 if state.disk_is_full {
                     return self.handle(node, Input::CheckpointFailed { why: why() });
@@ -575,7 +579,7 @@ impl chinwag_world::World for World {
 }
 
 impl Node {
-    fn write_down(&mut self, first: u64, rows: &[Row]) {
+    fn persist(&mut self, first: u64, rows: &[Row]) {
         for row in rows {
             match row {
                 Row::Bundle(bundle) => {
@@ -586,10 +590,10 @@ impl Node {
                         );
                     }
                 }
-                Row::Promised(promise) => self.promised = promise.clock.clone(),
-                Row::Piece(piece) => self.promised.merge(&piece.clock),
-                Row::Covered => self.durable.merge(&self.promised),
-                Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
+                Row::TransferBegun(context) => self.transfer_clock = context.clock.clone(),
+                Row::ContextPiece(piece) => self.transfer_clock.merge(&piece.clock),
+                Row::TransferCompleted => self.durable.merge(&self.transfer_clock),
+                Row::Slice(_) | Row::TransferAborted | Row::DamageAccepted | Row::Lost => {}
             }
         }
         self.disk.commit(first, rows);
@@ -607,7 +611,7 @@ impl Node {
     /// Puts an entry on its disk, as a malicious member could.
     pub(super) fn plant(&mut self, entry: Entry) {
         let first = self.disk.log_len() as u64 + 1;
-        self.write_down(first, &[Row::Bundle(signed(entry))]);
+        self.persist(first, &[Row::Bundle(signed(entry))]);
     }
 }
 
@@ -656,8 +660,8 @@ pub(super) fn delete(key: &str) -> Op {
     Op::Delete { key: key.parse().unwrap(), kind: None }
 }
 
-/// The dot of a node's `counter`-th write in its `life`-th process.
+/// The dot of a node's `counter`-th write in its `generation`-th process.
 ///
-pub(super) fn dot(node: usize, life: u64, counter: u64) -> Dot {
-    Dot::new(ReplicaId { node: id(node), generation: Generation::new(life) }, counter)
+pub(super) fn dot(node: usize, generation: u64, counter: u64) -> Dot {
+    Dot::new(ReplicaId { node: id(node), generation: Generation::new(generation) }, counter)
 }

@@ -50,8 +50,8 @@ impl Differing {
     pub(crate) fn take(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
             std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
-        let room = if ids.is_empty() { REQUESTED_CELLS_MAX } else { 0 };
-        (ids, std::iter::from_fn(|| self.keys.pop_first()).take(room).collect())
+        let remaining = if ids.is_empty() { REQUESTED_CELLS_MAX } else { 0 };
+        (ids, std::iter::from_fn(|| self.keys.pop_first()).take(remaining).collect())
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> Compared {
     let Ok(difference) = decoder.finish() else { return Compared::Undecodable };
     let ours: BTreeSet<CellId> = difference.ours_only.into_iter().collect();
     // A malicious peer could name cells that we don't have.
-    let (keys, is_each) = replica.keys_of(&ours);
+    let (keys, all_found) = replica.keys_of(&ours);
     let theirs = difference.theirs_only.into_iter().collect();
-    if is_each { Compared::Differing(Differing::new(theirs, keys)) } else { Compared::Undecodable }
+    if all_found { Compared::Differing(Differing::new(theirs, keys)) } else { Compared::Undecodable }
 }

@@ -7,7 +7,7 @@
 //!
 //! - *Rung 3*: if little can differ, the promise comes with a sketch of the peer's cells (rateless IBLT). Subtracting
 //!   our own cells leaves the ids of the differing ones, and only these are sent. The required length of the sketch is
-//!   unknown, so it is sent in pieces ([`Message::Further`]) until it can be decoded.
+//!   unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it can be decoded.
 //! - *Rung 4*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
 //!
 //! The answering side (`tell`) keeps no session, and any peer that covers the promise's clock can send the next slice. So
@@ -24,10 +24,10 @@ pub(crate) use server::CellServer;
 use crate::context::Context;
 use crate::peer::Peer;
 use crate::state::State;
-use crate::{Abandoned, Event, Message, Refusal};
+use crate::{AbandonReason, Event, Message, Refusal};
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, TRANSFER_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
-use chinwag_crdt::{Change, Clock, Extent, Promise, Replaced, Replica, Row, Slice, Symbol};
+use chinwag_crdt::{Change, Clock, Extent, Replaced, Replica, Row, Slice, Symbol, TransferContext};
 use differing::{Compared, Differing};
 use repair::Repair;
 use rows::is_saved_in;
@@ -35,10 +35,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a session waits for a peer that can continue it, before it is abandoned.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same in rounds, if all connected peers have reported their clocks and none covers the promise. Entries on their
 /// way to a peer have arrived by then, and if the promising peer has lost them, no other peer has them.
-const PATIENCE_WITHOUT_PEER: u32 = 3;
+const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
 /// Minimum time between two skips of our own dots: each costs every member a comparison of all cells.
 const SKIP_SPACING: Duration = Duration::from_millis(100);
 /// Minimum time between two progress events.
@@ -75,12 +75,12 @@ pub(crate) struct Transfer {
 struct Request {
     number: u32,
     peer: NodeId,
-    asked: Moment,
+    sent_at: Moment,
     began: Moment,
     /// Cells received, and expected, if known.
     cells: usize,
     of: Option<usize>,
-    progress_told: Moment,
+    progress_emitted: Moment,
     method: Method,
     /// The clock of the pieces so far, while a promise arrives in pieces.
     pieces: Option<Clock>,
@@ -96,7 +96,7 @@ enum Method {
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
     /// The cells that haven't arrived. After a repair the clock isn't extended.
-    ByName { differing: Differing, is_repair: bool },
+    ByKey { differing: Differing, is_repair: bool },
     /// No cells, only the doomed dots in the peer's promise.
     Markers,
     /// All cells in key order.
@@ -105,7 +105,7 @@ enum Method {
 
 /// Progress of a transfer of whole cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Coming {
+pub struct TransferProgress {
     /// The sender.
     pub from: NodeId,
     /// Cells received.
@@ -134,9 +134,9 @@ impl Transfer {
         }
     }
 
-    pub(crate) fn coming(&self) -> Option<Coming> {
+    pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
         let request = self.request.as_ref().filter(|request| !matches!(request.method, Method::Markers))?;
-        Some(Coming { from: request.peer, cells: request.cells, of: request.of })
+        Some(TransferProgress { from: request.peer, cells: request.cells, of: request.of })
     }
 
     pub(crate) fn peer(&self) -> Option<NodeId> {
@@ -146,7 +146,7 @@ impl Transfer {
     /// The time limit of the open request. None applies while our own disk is writing received cells.
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let request = self.request.as_ref().filter(|_| !self.waits_for_disk())?;
-        Some(request.asked + cx.config().exchange_timeout)
+        Some(request.sent_at + cx.config().exchange_timeout)
     }
 
     fn waits_for_disk(&self) -> bool {
@@ -197,15 +197,19 @@ impl Transfer {
             cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
             return self.rows.extend(state.replica().skip_to(counter).map(|row| (me.node, row)));
         }
-        if !state.replica().is_whole() {
+        if !state.replica().is_intact() {
             return self.repair(cx, state);
         }
         if let Some(peer) =
-            self.differing.iter().copied().find(|peer| state.is_able(*peer)).or_else(|| needed(cx))
+            self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer)).or_else(|| needed(cx))
         {
             self.open(cx, peer, false, differing::symbols_for(state, peer));
-        } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.is_able(*peer)) {
-            self.ask(cx, peer, Method::Markers, |number| Message::Open { number, symbols: 0, repair: true });
+        } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
+            self.send_request(cx, peer, Method::Markers, |number| Message::Open {
+                number,
+                symbols: 0,
+                repair: true,
+            });
         }
     }
 
@@ -216,88 +220,94 @@ impl Transfer {
         if let Some(peer) = self.repair.source(cx, state) {
             self.open(cx, peer, true, 0);
         } else if self.repair.is_hopeless(cx, state) {
-            self.rows.push((cx.me().node, Row::Forsaken));
+            self.rows.push((cx.me().node, Row::DamageAccepted));
         }
     }
 
     /// Continues the session with another peer that covers the promise.
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
-        if self.session_is_old && !state.replica().is_whole() {
+        if self.session_is_old && !state.replica().is_intact() {
             // Cells damaged since then may already have been compared.
-            return self.rows.push((cx.me().node, Row::Broken));
+            return self.rows.push((cx.me().node, Row::TransferAborted));
         }
         let covers = |peer: &Peer| peer.known().contains_all(&session.clock);
-        let able = state.able_peers().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
+        let sources = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
         let mut writers = state.peers().iter().filter(|(id, _)| state.may_send_cells(**id)).peekable();
         let is_without_peer =
             writers.peek().is_some() && writers.all(|(_, peer)| peer.has_reported_all() && !covers(peer));
         let waits_since = *self.waits_since.get_or_insert(cx.now());
         self.without_peer_since = is_without_peer.then(|| self.without_peer_since.unwrap_or(cx.now()));
-        let patience = cx.config().round * PATIENCE_WITHOUT_PEER;
-        let is_vain = self.without_peer_since.is_some_and(|since| since + patience <= cx.now());
-        if waits_since + PATIENCE <= cx.now() || is_vain {
-            self.rows.push((cx.me().node, Row::Broken));
-        } else if let Some(peer) = able {
-            self.ask_by_range(cx, state.replica(), peer);
+        let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
+        let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
+        if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out {
+            self.rows.push((cx.me().node, Row::TransferAborted));
+        } else if let Some(peer) = sources {
+            self.request_by_range(cx, state.replica(), peer);
         }
     }
 
     fn open(&mut self, cx: &mut Context, peer: NodeId, is_repair: bool, symbols: usize) {
         let open = |number| Message::Open { number, symbols: symbols as u32, repair: is_repair };
-        self.ask(cx, peer, Method::Opening { is_repair, symbols }, open);
+        self.send_request(cx, peer, Method::Opening { is_repair, symbols }, open);
     }
 
-    fn ask(&mut self, cx: &mut Context, peer: NodeId, method: Method, question: impl FnOnce(u32) -> Message) {
+    fn send_request(
+        &mut self,
+        cx: &mut Context,
+        peer: NodeId,
+        method: Method,
+        message: impl FnOnce(u32) -> Message,
+    ) {
         let (number, now) = (self.next_number, cx.now());
         self.next_number = self.next_number.wrapping_add(1);
         let request = self.request.get_or_insert(Request {
             number,
             peer,
-            asked: now,
+            sent_at: now,
             began: now,
             cells: 0,
             of: None,
-            progress_told: now,
+            progress_emitted: now,
             method: Method::ByRange,
             pieces: None,
             replaced: None,
         });
-        (request.number, request.peer, request.asked, request.method) = (number, peer, now, method);
-        cx.send(peer, question(number));
+        (request.number, request.peer, request.sent_at, request.method) = (number, peer, now, method);
+        cx.send(peer, message(number));
     }
 
     /// Requests the next slice of all cells.
-    fn ask_by_range(&mut self, cx: &mut Context, replica: &Replica, peer: NodeId) {
+    fn request_by_range(&mut self, cx: &mut Context, replica: &Replica, peer: NodeId) {
         let after = replica.session().and_then(|session| session.done.clone());
-        self.ask(cx, peer, Method::ByRange, |number| Message::More { number, after });
+        self.send_request(cx, peer, Method::ByRange, |number| Message::NextSlice { number, after });
     }
 
     /// Requests the next of the differing cells.
-    fn ask_by_name(&mut self, cx: &mut Context, peer: NodeId, mut differing: Differing, is_repair: bool) {
+    fn request_by_key(&mut self, cx: &mut Context, peer: NodeId, mut differing: Differing, is_repair: bool) {
         let (ids, keys) = differing.take();
-        let method = Method::ByName { differing, is_repair };
-        self.ask(cx, peer, method, |number| Message::Cells { number, ids, keys });
+        let method = Method::ByKey { differing, is_repair };
+        self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
     }
 
     /// Sends the next question, after the last answer has become durable.
-    fn go_on(&mut self, cx: &mut Context, replica: &Replica) {
+    fn send_next_request(&mut self, cx: &mut Context, replica: &Replica) {
         let Some(request) = &mut self.request else { return };
         let (peer, cells) = (request.peer, request.of.unwrap_or(0));
         match std::mem::replace(&mut request.method, Method::ByRange) {
             method if request.pieces.is_some() => {
-                self.ask(cx, peer, method, |number| Message::NextPiece { number });
+                self.send_request(cx, peer, method, |number| Message::NextPiece { number });
             }
             Method::Markers => self.request = None,
-            Method::Opening { .. } | Method::ByRange => self.ask_by_range(cx, replica, peer),
-            Method::ByName { differing, is_repair } => self.ask_by_name(cx, peer, differing, is_repair),
+            Method::Opening { .. } | Method::ByRange => self.request_by_range(cx, replica, peer),
+            Method::ByKey { differing, is_repair } => self.request_by_key(cx, peer, differing, is_repair),
             Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
                 Compared::Differing(differing) if differing.is_empty() => {
-                    self.rows.push((peer, Row::Covered))
+                    self.rows.push((peer, Row::TransferCompleted))
                 }
                 Compared::Differing(differing) => {
                     request.of = Some(differing.len());
-                    self.ask_by_name(cx, peer, differing, false);
+                    self.request_by_key(cx, peer, differing, false);
                 }
                 Compared::Undecoded { enough } => {
                     // Sending a cell is cheaper than four symbols. A peer that returned fewer symbols than requested
@@ -307,17 +317,17 @@ impl Transfer {
                         Some(first) if symbols.len() == requested && len > requested => {
                             let (have, symbols_len) = (requested as u32, len as u32);
                             let method = Method::BySketch { symbols, requested: len };
-                            self.ask(cx, peer, method, |number| Message::Further {
+                            self.send_request(cx, peer, method, |number| Message::MoreSymbols {
                                 number,
                                 have,
                                 first,
                                 symbols: symbols_len,
                             });
                         }
-                        _ => self.ask_by_range(cx, replica, peer),
+                        _ => self.request_by_range(cx, replica, peer),
                     }
                 }
-                Compared::Undecodable => self.ask_by_range(cx, replica, peer),
+                Compared::Undecodable => self.request_by_range(cx, replica, peer),
             },
         }
     }
@@ -341,8 +351,8 @@ impl Transfer {
         state: &State,
         from: NodeId,
         number: u32,
-        mut piece: Promise,
-    ) -> Result<(), Abandoned> {
+        mut piece: TransferContext,
+    ) -> Result<(), AbandonReason> {
         if !self.is_answer(cx, from, number) {
             return Ok(());
         }
@@ -361,9 +371,9 @@ impl Transfer {
             piece = state.replica().missing_markers(piece);
         }
         if piece.has_markers() {
-            self.rows.push((from, Row::Piece(piece)));
+            self.rows.push((from, Row::ContextPiece(piece)));
         } else {
-            self.go_on(cx, state.replica());
+            self.send_next_request(cx, state.replica());
         }
         Ok(())
     }
@@ -374,34 +384,34 @@ impl Transfer {
         cx: &mut Context,
         state: &State,
         from: NodeId,
-        piece: &Promise,
-    ) -> Result<(), Abandoned> {
+        piece: &TransferContext,
+    ) -> Result<(), AbandonReason> {
         if let Some(earlier) = self.request.as_ref().and_then(|request| request.pieces.as_ref()) {
             let is_repeated = piece.clock.replicas().any(|replica| earlier.last(replica) > 0);
             if is_repeated || earlier.weight() + piece.clock.weight() > TRANSFER_CLOCK_BYTES_MAX {
                 cx.refuse(from, Refusal::BogusClock);
-                return Err(Abandoned::Barren);
+                return Err(AbandonReason::Undelivered);
             }
         }
         let is_current = |replica: ReplicaId| {
             state.members().get(replica.node).is_some_and(|member| member.generation == replica.generation)
         };
-        state.replica().admit_promise(piece, is_current).map_err(|why| self.refuse(cx, from, &why))
+        state.replica().admit_context(piece, is_current).map_err(|why| self.refuse(cx, from, &why))
     }
 
-    pub(crate) fn on_promise(
+    pub(crate) fn on_context(
         &mut self,
         cx: &mut Context,
         state: &State,
         from: NodeId,
         number: u32,
-        (promise, cells, symbols): (Option<Promise>, u64, Vec<Symbol>),
-    ) -> Result<(), Abandoned> {
+        (context, cells, symbols): (Option<TransferContext>, u64, Vec<Symbol>),
+    ) -> Result<(), AbandonReason> {
         if !self.is_answer(cx, from, number) {
             return Ok(());
         }
-        let promise = promise.ok_or(Abandoned::Barren)?;
-        self.admit(cx, state, from, &promise)?;
+        let context = context.ok_or(AbandonReason::Undelivered)?;
+        self.admit(cx, state, from, &context)?;
         let Some(request) = &mut self.request else { return Ok(()) };
         let by_sketch = |requested| match symbols.is_empty() {
             true => Method::ByRange,
@@ -410,23 +420,28 @@ impl Transfer {
         request.method = match &request.method {
             Method::Opening { is_repair: true, .. } => {
                 let damaged = state.replica().damaged().cloned().collect();
-                Method::ByName { differing: Differing::new(BTreeSet::new(), damaged), is_repair: true }
+                Method::ByKey { differing: Differing::new(BTreeSet::new(), damaged), is_repair: true }
             }
             Method::Opening { symbols: requested, .. } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
             Method::BySketch { requested, .. } => by_sketch(*requested),
             Method::Markers => {
-                let missing = state.replica().missing_markers(promise);
-                self.rows.extend(missing.has_markers().then_some((from, Row::Piece(missing))));
+                let missing = state.replica().missing_markers(context);
+                self.rows.extend(missing.has_markers().then_some((from, Row::ContextPiece(missing))));
                 self.request = None;
                 return Ok(());
             }
-            Method::ByName { .. } | Method::ByRange => return Ok(()),
+            Method::ByKey { .. } | Method::ByRange => return Ok(()),
         };
         request.of = usize::try_from(cells).ok();
-        let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(Promise::of_clock);
-        self.rows.push((from, Row::Promised(promise)));
-        self.rows.extend(earlier.into_iter().flat_map(Promise::into_pieces).map(|it| (from, Row::Piece(it))));
+        let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(TransferContext::of_clock);
+        self.rows.push((from, Row::TransferBegun(context)));
+        self.rows.extend(
+            earlier
+                .into_iter()
+                .flat_map(TransferContext::into_pieces)
+                .map(|it| (from, Row::ContextPiece(it))),
+        );
         Ok(())
     }
 
@@ -442,7 +457,7 @@ impl Transfer {
             && let Some(Request { method: Method::BySketch { symbols, .. }, .. }) = &mut self.request
         {
             symbols.extend(more);
-            self.go_on(cx, replica);
+            self.send_next_request(cx, replica);
         }
     }
 
@@ -453,51 +468,51 @@ impl Transfer {
         from: NodeId,
         number: u32,
         (slice, left, stale): (Slice, BTreeSet<Key>, bool),
-    ) -> Result<(), Abandoned> {
+    ) -> Result<(), AbandonReason> {
         if !self.is_answer(cx, from, number) {
             return Ok(());
         }
         let (Some(session), Some(request)) = (replica.session(), &mut self.request) else { return Ok(()) };
         let (is_next, end) = match (&slice.extent, &mut request.method) {
             (Extent::Range { after, until }, Method::ByRange) => {
-                let goes_on = match (after, until) {
+                let continues = match (after, until) {
                     (_, None) | (None, Some(_)) => true,
                     (Some(after), Some(until)) => until.is_beyond(after),
                 };
-                (*after == session.done && goes_on, until.is_none().then_some(Row::Covered))
+                (*after == session.done && continues, until.is_none().then_some(Row::TransferCompleted))
             }
-            (Extent::Keys, Method::ByName { differing, is_repair }) => {
+            (Extent::Keys, Method::ByKey { differing, is_repair }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
                 if stale || is_too_large {
                     // Our clock doesn't cover the received cells yet, so the transfer can start again with all cells.
-                    self.ask_by_range(cx, replica, from);
+                    self.request_by_range(cx, replica, from);
                     return Ok(());
                 }
                 let is_within = differing.received(slice.cells.iter().map(|(key, _)| key), left);
-                let end = if *is_repair { Row::Broken } else { Row::Covered };
+                let end = if *is_repair { Row::TransferAborted } else { Row::TransferCompleted };
                 (is_within, differing.is_empty().then_some(end))
             }
             _ => (false, None),
         };
         if !is_next {
             cx.refuse(from, Refusal::Unsolicited);
-            return Err(Abandoned::Barren);
+            return Err(AbandonReason::Undelivered);
         }
         if let Err(why) = replica.admit_slice(&slice) {
             return Err(self.refuse(cx, from, &why));
         }
         request.cells += slice.cells.len();
-        self.rows.push((from, Row::Joined(slice)));
+        self.rows.push((from, Row::Slice(slice)));
         self.rows.extend(end.map(|end| (from, end)));
         Ok(())
     }
 
-    fn refuse(&mut self, cx: &mut Context, from: NodeId, why: &chinwag_crdt::Refusal) -> Abandoned {
+    fn refuse(&mut self, cx: &mut Context, from: NodeId, why: &chinwag_crdt::Refusal) -> AbandonReason {
         if let chinwag_crdt::Refusal::FromOurFuture { counter } = why {
             self.claimed = Some(*counter);
         }
-        cx.event(Event::CellsRefused { from, why: why.to_string() });
-        Abandoned::Barren
+        cx.event(Event::TransferRefused { from, why: why.to_string() });
+        AbandonReason::Undelivered
     }
 
     /// The counter of ours in a refused answer, which we haven't reached.
@@ -552,32 +567,32 @@ impl Transfer {
             let replica = state.replica_mut();
             let changed = match row {
                 Row::Bundle(_) | Row::Lost => Vec::new(),
-                Row::Promised(promise) => {
+                Row::TransferBegun(context) => {
                     // It was checked when the promise arrived.
-                    let _ = state.acknowledged(from, &promise.clock);
-                    state.replica_mut().promise(promise)
+                    let _ = state.acknowledged(from, &context.clock);
+                    state.replica_mut().begin_transfer(context)
                 }
-                Row::Piece(piece) => {
+                Row::ContextPiece(piece) => {
                     let _ = state.acknowledged(from, &piece.clock);
-                    state.replica_mut().promise_piece(&piece)
+                    state.replica_mut().apply_context_piece(&piece)
                 }
-                Row::Joined(slice) => replica.join(&slice),
-                Row::Covered => {
+                Row::Slice(slice) => replica.join(&slice),
+                Row::TransferCompleted => {
                     is_over = true;
-                    covered.extend(replica.cover());
+                    covered.extend(replica.complete_transfer());
                     Vec::new()
                 }
-                Row::Broken => {
+                Row::TransferAborted => {
                     is_over = true;
-                    replica.break_promise();
-                    if !replica.is_whole() && from != cx.me().node {
+                    replica.abort_transfer();
+                    if !replica.is_intact() && from != cx.me().node {
                         self.repair.failed(from);
                     }
                     Vec::new()
                 }
-                Row::Forsaken => {
+                Row::DamageAccepted => {
                     let keys = replica.damaged().cloned().collect();
-                    replica.forsake();
+                    replica.accept_damage();
                     cx.event(Event::CellsLost { keys });
                     Vec::new()
                 }
@@ -585,31 +600,31 @@ impl Transfer {
             changes.extend(changed.into_iter().map(|change| (from, change)));
         }
         if !covered.is_empty() {
-            state.has_new_version(covered);
+            state.bump_version(covered);
         }
         (self.waits_since, self.without_peer_since) = (None, None);
         if is_over {
             self.session_is_old = false;
             self.differing.clear();
         } else {
-            self.tell_progress(cx);
-            self.go_on(cx, state.replica());
+            self.emit_progress(cx);
+            self.send_next_request(cx, state.replica());
         }
         (changes, is_over)
     }
 
-    fn tell_progress(&mut self, cx: &mut Context) {
+    fn emit_progress(&mut self, cx: &mut Context) {
         let Some(request) = &mut self.request else { return };
-        if request.progress_told + PROGRESS_SPACING <= cx.now() {
-            request.progress_told = cx.now();
-            cx.event(Event::CellsComing { from: request.peer, cells: request.cells, of: request.of });
+        if request.progress_emitted + PROGRESS_SPACING <= cx.now() {
+            request.progress_emitted = cx.now();
+            cx.event(Event::TransferProgress { from: request.peer, cells: request.cells, of: request.of });
         }
     }
 
     /// The session has ended. Returns the peer that sent its cells.
     pub(crate) fn finish(&mut self, cx: &mut Context) -> Option<NodeId> {
         let Request { peer, cells, began, .. } = self.request.take()?;
-        cx.event(Event::CellsDone { from: peer, cells, after: cx.now().since(began) });
+        cx.event(Event::TransferDone { from: peer, cells, after: cx.now().since(began) });
         Some(peer)
     }
 }

@@ -1,6 +1,6 @@
 //! Chooses the peer from which cells that were damaged on our disk are restored.
 
-use super::PATIENCE;
+use super::SESSION_TIMEOUT;
 use crate::context::Context;
 use crate::peer::Peer;
 use crate::state::State;
@@ -34,14 +34,14 @@ impl Repair {
 
     /// The peer to ask next.
     pub(super) fn source(&self, cx: &Context, state: &State) -> Option<NodeId> {
-        let mut untried = state.able_peers().into_iter().filter(|(id, _)| !self.tried.contains(id));
+        let mut untried = state.transfer_sources().into_iter().filter(|(id, _)| !self.tried.contains(id));
         untried.find(|(_, peer)| self.can_repair(cx, state, peer)).map(|(id, _)| id)
     }
 
     /// Whether every member has been asked without success.
     pub(super) fn is_hopeless(&self, cx: &Context, state: &State) -> bool {
         state.members().others().all(|member| self.tried.contains(&member.node))
-            && self.began + PATIENCE <= cx.now()
+            && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
     /// Whether a peer can repair a damaged cell. Our clock still covers the cell's former content, so the peer must
@@ -60,13 +60,16 @@ impl Repair {
         // is known, because our clock reached that state later.
         let ours = replica.clock_digest();
         let is_equal = |peer: &Peer| peer.summary().is_some_and(|summary| summary.clock == ours);
-        let is_told = |peer: &Peer| peer.has_reported_all() || is_equal(peer);
+        let is_clock_reported = |peer: &Peer| peer.has_reported_all() || is_equal(peer);
         let may_come = |dot: Dot| {
             replica.bundle(dot).is_some()
                 || state.peers().values().any(|peer| peer.covers(dot) || is_equal(peer))
         };
         self.began + cx.config().round * 3 <= cx.now()
-            && state.members().others().all(|member| state.peers().get(&member.node).is_some_and(is_told))
+            && state
+                .members()
+                .others()
+                .all(|member| state.peers().get(&member.node).is_some_and(is_clock_reported))
             && dots.len() <= CHUNK_ENTRIES_MAX
             && !dots.into_iter().any(may_come)
     }

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::{Message, Refusal};
 use chinwag_base::limits::{CHUNK_BYTES_MAX, REQUESTED_CELLS_MAX, TRANSFER_CONTEXT_PIECE_BYTES_MAX};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{CellId, Place, Promise, Replica, Symbol};
+use chinwag_crdt::{CellId, Cursor, Replica, Symbol, TransferContext};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Answers questions about cells.
@@ -18,7 +18,7 @@ pub(crate) struct CellServer {
 /// The pieces of a promise that a peer hasn't requested yet, and the fields of the last message.
 #[derive(Debug)]
 struct Unsent {
-    pieces: VecDeque<Promise>,
+    pieces: VecDeque<TransferContext>,
     cells: u64,
     symbols: Vec<Symbol>,
 }
@@ -33,28 +33,29 @@ impl CellServer {
         cx: &Context,
         replica: &Replica,
         from: NodeId,
-        question: Message,
+        request: Message,
     ) -> Result<Message, Refusal> {
         let unsent = self.unsent.remove(&from);
-        let (number, unsent) = match question {
+        let (number, unsent) = match request {
             Message::Open { number, symbols, repair } => (number, open(replica, symbols, repair)),
             Message::NextPiece { number } => (number, unsent),
-            Message::Further { number, have, first, symbols } => match further(replica, have, first, symbols)
-            {
-                Some(symbols) => return Ok(Message::Symbols { number, symbols }),
-                None => (number, open(replica, symbols, false)),
-            },
-            Message::More { number, after } => return Ok(more(cx, replica, number, after.as_ref())),
+            Message::MoreSymbols { number, have, first, symbols } => {
+                match further(replica, have, first, symbols) {
+                    Some(symbols) => return Ok(Message::Symbols { number, symbols }),
+                    None => (number, open(replica, symbols, false)),
+                }
+            }
+            Message::NextSlice { number, after } => return Ok(more(cx, replica, number, after.as_ref())),
             Message::Cells { number, ids, keys } => return cells(cx, replica, number, &ids, keys),
             _ => return Err(Refusal::Unsolicited),
         };
-        let Some(mut unsent) = unsent else { return Ok(cannot_tell(number)) };
+        let Some(mut unsent) = unsent else { return Ok(unavailable(number)) };
         Ok(match unsent.pieces.pop_front() {
             Some(piece) if !unsent.pieces.is_empty() => {
                 self.unsent.insert(from, unsent);
                 Message::Piece { number, piece }
             }
-            promise => Message::Promise { number, promise, cells: unsent.cells, symbols: unsent.symbols },
+            context => Message::Context { number, context, cells: unsent.cells, symbols: unsent.symbols },
         })
     }
 
@@ -65,35 +66,36 @@ impl CellServer {
 
 /// A promise for a transfer of whole cells, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
 fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
-    if !repair && !replica.is_whole() {
+    if !repair && !replica.is_intact() {
         return None;
     }
     let symbols = first_symbols(replica, symbols);
     // Cells that are requested by name need all floors. If there are many, only a repair is worth sending them.
-    let by_name = (repair || !symbols.is_empty()).then(|| replica.promised_by_name());
-    let is_cheap =
-        |promise: &Promise| promise.floors.is_empty() || promise.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX;
-    let (promise, symbols) = match by_name {
-        Some(promise) if repair || is_cheap(&promise) => (promise, symbols),
-        _ => (replica.promised(), Vec::new()),
+    let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
+    let is_cheap = |context: &TransferContext| {
+        context.floors.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
     };
-    let pieces = promise.into_pieces();
+    let (context, symbols) = match by_key {
+        Some(context) if repair || is_cheap(&context) => (context, symbols),
+        _ => (replica.transfer_context(), Vec::new()),
+    };
+    let pieces = context.into_pieces();
     // The encoding would round a clock with too many gaps down, and a promise must not be sent in part.
-    let is_exact = pieces.iter().all(|piece| piece.clock.is_told_whole());
+    let is_exact = pieces.iter().all(|piece| piece.clock.encodes_exactly());
     is_exact.then(|| Unsent { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
 /// More symbols of the sketch; `None` if our cells have changed since the promise, so that a new one is needed.
 fn further(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut further = first_symbols(replica, symbols);
-    let is_unchanged = replica.is_whole() && further.first() == Some(&first) && have <= symbols;
+    let is_unchanged = replica.is_intact() && further.first() == Some(&first) && have <= symbols;
     is_unchanged.then(|| further.split_off(have as usize))
 }
 
 /// The next cells in key order.
-fn more(cx: &Context, replica: &Replica, number: u32, after: Option<&Place>) -> Message {
-    if !replica.is_whole() {
-        return cannot_tell(number);
+fn more(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
+    if !replica.is_intact() {
+        return unavailable(number);
     }
     let slice = replica.slice_after(after, slice_bytes_max(cx));
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
@@ -110,25 +112,25 @@ fn cells(
     if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
         return Err(Refusal::MalformedWant);
     }
-    if !replica.is_whole() && !ids.is_empty() {
-        return Ok(cannot_tell(number));
+    if !replica.is_intact() && !ids.is_empty() {
+        return Ok(unavailable(number));
     }
     // Cells that are damaged here too are omitted.
     keys.retain(|key| !replica.is_damaged(key));
-    let (named, is_each) = replica.keys_of(ids);
+    let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
     let (slice, left) = replica.slice_of(&keys, slice_bytes_max(cx));
-    Ok(Message::Slice { number, slice, left: left.into_iter().collect(), stale: !is_each })
+    Ok(Message::Slice { number, slice, left: left.into_iter().collect(), stale: !all_found })
 }
 
-fn cannot_tell(number: u32) -> Message {
-    Message::Promise { number, promise: None, cells: 0, symbols: Vec::new() }
+fn unavailable(number: u32) -> Message {
+    Message::Context { number, context: None, cells: 0, symbols: Vec::new() }
 }
 
 /// The first symbols of our cells' sketch; empty if there are fewer.
 fn first_symbols(replica: &Replica, count: u32) -> Vec<Symbol> {
     let symbols = replica.sketch().symbols().get(..count as usize).unwrap_or_default();
-    symbols.iter().map(|symbol| symbol.told()).collect()
+    symbols.iter().map(|symbol| symbol.truncated()).collect()
 }
 
 fn slice_bytes_max(cx: &Context) -> usize {

@@ -3,7 +3,7 @@
 use super::*;
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
 use chinwag_base::{AccessChange, Digest, Removal, ReplicaId, Value};
-use chinwag_crdt::{Clock, Dots, Effect, Extent, Hlc, Part, Promise, Slice};
+use chinwag_crdt::{Clock, Dots, Effect, Extent, Hlc, Part, Slice, TransferContext};
 use chinwag_gossip::{Message, Report, Summary};
 use chinwag_membership::{Record, Update};
 
@@ -98,12 +98,12 @@ impl World {
         let slice = Slice { extent: Extent::Range { after: None, until: None }, cells };
         for _ in 0..20 {
             for number in 1..6 {
-                let promise = Some(Promise { clock: clock.clone(), ..Promise::default() });
+                let promise = Some(TransferContext { clock: clock.clone(), ..TransferContext::default() });
                 self.send_message(to, from, Message::Chunk { chunk: number, bundles: Vec::new(), cut: true });
                 self.send_message(
                     to,
                     from,
-                    Message::Promise { number, promise, cells: 0, symbols: Vec::new() },
+                    Message::Context { number, context: promise, cells: 0, symbols: Vec::new() },
                 );
                 self.send_message(
                     to,

@@ -105,7 +105,7 @@ fn a_clock_that_is_ahead_deletes_nothing_of_a_guest() {
     world.write(
         guest,
         1,
-        Op::Lend { term: chinwag_crdt::Term::Life, op: Box::new(set("here", "v")) },
+        Op::Leased { term: chinwag_crdt::Term::Ephemeral, op: Box::new(set("here", "v")) },
         Wait::All,
     );
     world.run(S);

@@ -6,7 +6,7 @@
 
 use crate::support::Row;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
-use chinwag_crdt::{Kind, What};
+use chinwag_crdt::{ChangeKind, Kind};
 use chinwag_membership::State;
 use chinwag_sim::observation::{Answer, Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,16 +122,16 @@ impl Reader<'_> {
         })
     }
 
-    fn what(&self, row: &Row) -> Option<What> {
+    fn what(&self, row: &Row) -> Option<ChangeKind> {
         let value = || Value::new(row.field("value").as_bytes()).ok();
         Some(match row.field("op") {
-            "set" => What::Set {
+            "set" => ChangeKind::Set {
                 value: value()?,
                 was: self.was(row),
                 concurrent: is(row, "concurrent"),
                 shown: !is(row, "hidden"),
             },
-            "del" => What::Deleted {
+            "del" => ChangeKind::Deleted {
                 kind: match row.field("kind") {
                     "register" => Kind::Register,
                     "counter" => Kind::Counter,
@@ -141,12 +141,12 @@ impl Reader<'_> {
                 was: self.was(row),
                 survives: is(row, "survives"),
             },
-            "incr" => What::Incremented { by: number(row, "by")?, total: number(row, "total")? },
-            "reset" => What::Reset { taken: number(row, "taken")?, total: number(row, "total")? },
-            "add" => What::Added { element: value()? },
-            "rm" => What::Removed { element: value()? },
-            "enable" => What::Enabled,
-            "none" => What::NoEffect,
+            "incr" => ChangeKind::Incremented { by: number(row, "by")?, total: number(row, "total")? },
+            "reset" => ChangeKind::Reset { taken: number(row, "taken")?, total: number(row, "total")? },
+            "add" => ChangeKind::Added { element: value()? },
+            "rm" => ChangeKind::Removed { element: value()? },
+            "enable" => ChangeKind::Enabled,
+            "none" => ChangeKind::NoEffect,
             _ => return None,
         })
     }
@@ -256,8 +256,12 @@ mod checked {
             Seen::after_logs(at, Fact::Answered { request: Request(n), answer })
         };
         let row = |at| {
-            let fact =
-                Fact::Applied { host, key: "set/a".parse().unwrap(), what: What::NoEffect, local: true };
+            let fact = Fact::Applied {
+                host,
+                key: "set/a".parse().unwrap(),
+                what: ChangeKind::NoEffect,
+                local: true,
+            };
             Seen { at_unix_ms: at, place: Place::Log, fact }
         };
         let seen = vec![

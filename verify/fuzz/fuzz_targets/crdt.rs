@@ -99,7 +99,7 @@ fn replicas(mut bytes: &[u8]) {
                     let _ = why.to_string();
                 }
                 Staged::New => assert!(entry.check().is_ok()),
-                Staged::Duplicate | Staged::Promised => {
+                Staged::Duplicate | Staged::InTransfer => {
                     panic!("each dot comes once, and no cells are on their way")
                 }
             }

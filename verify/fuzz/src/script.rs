@@ -345,7 +345,7 @@ impl World {
             4 => Op::Delete { key, kind: None },
             5 => Op::Enable { key },
             6 => Op::Set { key: key.field("f").expect("a field"), value },
-            7 => Op::Lend { term: Term::Ms(u64::from(what) * 10), op: Box::new(Op::Set { key, value }) },
+            7 => Op::Leased { term: Term::Ms(u64::from(what) * 10), op: Box::new(Op::Set { key, value }) },
             _ => Op::Delete { key, kind: Some(Kind::Set) },
         };
         let wait =

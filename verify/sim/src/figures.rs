@@ -4,7 +4,7 @@ use crate::checkers::{Checkers, Convergence, CrashKnown, FalseDeath};
 use crate::observation::{Fact, Host, Observation};
 use crate::world::Traffic;
 use chinwag_base::{Key, Moment, Value};
-use chinwag_crdt::What;
+use chinwag_crdt::ChangeKind;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -115,8 +115,8 @@ impl Recorder {
         }
     }
 
-    fn applied(&mut self, at: Moment, key: &Key, what: &What, local: bool) {
-        let (What::Set { value, .. } | What::Added { element: value }) = what else { return };
+    fn applied(&mut self, at: Moment, key: &Key, what: &ChangeKind, local: bool) {
+        let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else { return };
         let name = (key.clone(), value.clone());
         if local {
             self.ways.insert(name, Way { began: at, last: at, hosts: 1 });

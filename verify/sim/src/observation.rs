@@ -7,7 +7,7 @@
 
 use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
-use chinwag_crdt::{Op, Read, What};
+use chinwag_crdt::{ChangeKind, Op, Read};
 use chinwag_membership::State;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -236,7 +236,7 @@ pub enum Fact {
         /// The key.
         key: Key,
         /// The change.
-        what: What,
+        what: ChangeKind,
         /// Whether a client of this node wrote it.
         local: bool,
     },

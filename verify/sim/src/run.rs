@@ -151,7 +151,7 @@ pub fn patience(plan: &Plan) -> Patience {
     let cells = if plan.state.log_bytes < StatePlan::default().log_bytes {
         let bytes = 200 * plan.steps.len();
         let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
-        let rest = chinwag_gossip::Config::default().rest;
+        let rest = chinwag_gossip::Config::default().peer_backoff;
         // A host has one session at a time, so writes that are in no log spread in log2(N) rounds of sessions, as in any pairwise
         // anti-entropy (Demers and others 1987, section 1.3).
         let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
@@ -160,7 +160,7 @@ pub fn patience(plan: &Plan) -> Patience {
             + rest
     } else if plan.has_hostile_writer() {
         // Its false promises leave replicas unsettled, which compare their cells only after this time.
-        chinwag_gossip::Config::default().rest
+        chinwag_gossip::Config::default().peer_backoff
     } else {
         Duration::ZERO
     };

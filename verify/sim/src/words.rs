@@ -3,7 +3,7 @@
 use crate::observation::{Fact, Host, Stop};
 use crate::world::World;
 use chinwag_base::NodeId;
-use chinwag_crdt::What;
+use chinwag_crdt::ChangeKind;
 use chinwag_dht::Message as Dht;
 use chinwag_gossip::Message as Gossip;
 use chinwag_membership::{Message as Membership, ProbeResult, Update};
@@ -179,15 +179,15 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
         Event::Gossip(event) => match event {
             // Shown as an observation.
             G::Applied { .. } => return None,
-            G::ExchangeDone { equal: true, .. } | G::Toggled { .. } => return None,
+            G::ExchangeDone { equal: true, .. } | G::VisibilityChanged { .. } => return None,
             G::ExchangeDone { peer, sent, received, .. } => {
                 format!("synced with {}: {sent} sent, {received} received", name(world, peer))
             }
             G::ExchangeAbandoned { peer, why } => {
                 format!("gives up an exchange with {} ({why:?})", name(world, peer)).to_lowercase()
             }
-            G::CellsComing { .. } | G::CatchUpBegan | G::CaughtUp { .. } => return None,
-            G::CellsDone { from, cells, .. } => {
+            G::TransferProgress { .. } | G::CatchUpBegan | G::CaughtUp { .. } => return None,
+            G::TransferDone { from, cells, .. } => {
                 format!("compared its whole state with {}: {cells} cells received", name(world, from))
             }
             G::Converged { members, .. } => format!("sees {members} members in sync"),
@@ -250,30 +250,30 @@ fn of_op(op: &chinwag_crdt::Op) -> String {
         Op::Remove { key, element } => format!("remove {} from {key}", text(element)),
         Op::Enable { key } => format!("enable {key}"),
         Op::Disable { key } => format!("disable {key}"),
-        Op::Lend { op, .. } => format!("as a lease: {}", of_op(op)),
+        Op::Leased { op, .. } => format!("as a lease: {}", of_op(op)),
         Op::If { op, .. } => format!("conditionally: {}", of_op(op)),
     }
 }
 
-fn of_change(key: &str, what: &What) -> String {
+fn of_change(key: &str, what: &ChangeKind) -> String {
     let text = |value: &chinwag_base::Value| value.as_text().unwrap_or("?").to_owned();
     let list = |values: &[chinwag_base::Value]| values.iter().map(text).collect::<Vec<_>>().join(", ");
     match what {
-        What::Set { value, was, concurrent, .. } => {
+        ChangeKind::Set { value, was, concurrent, .. } => {
             let instead = if was.is_empty() { String::new() } else { format!(" instead of {}", list(was)) };
             let beside = if *concurrent { ", beside others" } else { "" };
             format!("has {key} = {}{instead}{beside}", text(value))
         }
-        What::Enabled => format!("has {key} on"),
-        What::Deleted { kind: chinwag_crdt::Kind::Flag, .. } => format!("has {key} off"),
-        What::Deleted { was, survives, .. } => {
+        ChangeKind::Enabled => format!("has {key} on"),
+        ChangeKind::Deleted { kind: chinwag_crdt::Kind::Flag, .. } => format!("has {key} off"),
+        ChangeKind::Deleted { was, survives, .. } => {
             let left = if *survives { ", something is left" } else { "" };
             format!("has lost {} of {key}{left}", list(was))
         }
-        What::Incremented { by, total } => format!("has {key} = {total} ({by:+})"),
-        What::Reset { taken, total } => format!("has {key} = {total}, reset by {taken}"),
-        What::Added { element } => format!("has {} in {key}", text(element)),
-        What::Removed { element } => format!("no longer has {} in {key}", text(element)),
-        What::NoEffect => format!("receives a write of {key} without effect"),
+        ChangeKind::Incremented { by, total } => format!("has {key} = {total} ({by:+})"),
+        ChangeKind::Reset { taken, total } => format!("has {key} = {total}, reset by {taken}"),
+        ChangeKind::Added { element } => format!("has {} in {key}", text(element)),
+        ChangeKind::Removed { element } => format!("no longer has {} in {key}", text(element)),
+        ChangeKind::NoEffect => format!("receives a write of {key} without effect"),
     }
 }

@@ -4,7 +4,7 @@
 //! Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of each rounded time is kept. A million
 //! leases of one writer take a few hundred entries, and no lease seems older than it is.
 
-use super::{End, Terms};
+use super::{End, LeaseIndex};
 use crate::Dot;
 use chinwag_base::Uptime;
 use chinwag_base::limits::LEASE_ARRIVALS_MAX;
@@ -32,7 +32,7 @@ impl LeaseAges {
     }
 }
 
-impl Terms {
+impl LeaseIndex {
     pub(crate) fn ages(&self) -> LeaseAges {
         let mut ages = LeaseAges { uptime: self.uptime, written_by: BTreeMap::new() };
         for (dot, end) in self.ends.iter().rev() {

@@ -175,7 +175,7 @@ impl Disks {
 
     /// Starts the queued compactions if the checkpoint is complete.
     pub(super) fn start_compactions(&mut self, node: &Node) {
-        if !self.compactions.is_empty() && node.gossip().is_written_down() {
+        if !self.compactions.is_empty() && node.gossip().is_checkpoint_done() {
             let cut = node.gossip().replica().log_floor();
             self.compactions.drain(..).for_each(|client| self.state.compact(cut, client));
         }

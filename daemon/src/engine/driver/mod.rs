@@ -315,9 +315,14 @@ impl Driver {
         let now = clock::now();
         if let NetEvent::Frame { peer, lane, bytes } = event {
             lock(&self.gauges).in_bytes += bytes.len() as u64;
-            let before = self.node.gossip().fruitless();
+            let before = self.node.gossip().unproductive_messages();
             self.handle(now, Input::Frame { from: peer, lane, bytes });
-            return self.connections.charge(peer, lane, now, self.node.gossip().fruitless() > before);
+            return self.connections.charge(
+                peer,
+                lane,
+                now,
+                self.node.gossip().unproductive_messages() > before,
+            );
         }
         let affects_addresses = matches!(
             event,
@@ -362,7 +367,7 @@ impl Driver {
             Command::Snapshot(client) => self.disks.request_snapshot(client),
             Command::Compact(client) => {
                 self.disks.request_compaction(client);
-                self.handle(now, Gossip::WriteDown);
+                self.handle(now, Gossip::RequestCheckpoint);
             }
             Command::Query(query) => query(&self.node, &self.reporter, now),
             Command::Stop(mode) => self.begin_stop(mode),
@@ -459,7 +464,7 @@ impl Driver {
     }
 
     fn on_node_event(&mut self, event: &chinwag_node::Event) {
-        use chinwag_gossip::{Abandoned, Event as Gossip};
+        use chinwag_gossip::{AbandonReason, Event as Gossip};
         use chinwag_membership::Event as Membership;
         use chinwag_node::Event;
         match event {
@@ -468,7 +473,7 @@ impl Driver {
                 gauges.rounds += 1;
                 gauges.stuck_exchanges.remove(peer);
             }
-            Event::Gossip(Gossip::ExchangeAbandoned { peer, why: Abandoned::Timeout }) => {
+            Event::Gossip(Gossip::ExchangeAbandoned { peer, why: AbandonReason::Timeout }) => {
                 *lock(&self.gauges).stuck_exchanges.entry(*peer).or_default() += 1;
             }
             Event::Gossip(Gossip::Forked { dot }) => {

@@ -11,7 +11,7 @@ use crate::events::EventSink;
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
 use chinwag_base::{MemberHealth, Moment, NodeId, WallTime};
-use chinwag_crdt::{Clock, What};
+use chinwag_crdt::{ChangeKind, Clock};
 use chinwag_gossip::Event as Gossip;
 use chinwag_membership::{Event as Membership, Liveness, State};
 use chinwag_node::{Event, Node};
@@ -142,7 +142,7 @@ impl Recorder {
         let (id, mark) = match event {
             Event::Membership(Membership::Suspect { id, phi, .. }) => (id, MemberHealth::suspect(*phi)),
             Event::Membership(Membership::Down { id, .. }) => (id, MemberHealth::DOWN),
-            Event::Gossip(Gossip::Applied { change, .. }) if change.what != What::NoEffect => {
+            Event::Gossip(Gossip::Applied { change, .. }) if change.what != ChangeKind::NoEffect => {
                 return self.history.ring().count_write(wall);
             }
             _ => return,
@@ -161,8 +161,8 @@ impl Recorder {
         if !is_running {
             self.started = now;
         }
-        let missing: BTreeMap<NodeId, Option<u64>> = gossip.lacked(&clock).collect();
-        let own = gossip.coming().map_or(MemberHealth::IN_SYNC, |coming| {
+        let missing: BTreeMap<NodeId, Option<u64>> = gossip.missing_per_peer(&clock).collect();
+        let own = gossip.transfer_progress().map_or(MemberHealth::IN_SYNC, |coming| {
             MemberHealth::behind(coming.of.map_or(1, |of| of.saturating_sub(coming.cells).max(1)) as u64)
         });
         let me = node.membership().me();

@@ -56,7 +56,7 @@ fn convert(
     replica: &Replica,
     names: &Names,
 ) -> Vec<Change> {
-    use chinwag_crdt::What as From;
+    use chinwag_crdt::ChangeKind as From;
     let mut was: Vec<Bytes> = Vec::new();
     let (mut is_concurrent, mut deleted) = (false, None);
     let effects = match &change.what {
@@ -101,7 +101,7 @@ fn convert(
     });
     let origin = match (change.dot, path) {
         (Some(dot), _) => names.label(&dot.replica.node),
-        (None, Path::Joined { from }) => names.label(&from),
+        (None, Path::Transferred { from }) => names.label(&from),
         (None, _) => String::new(),
     };
     let kinds: Vec<CellKind> = replica.kinds(&change.key).into_iter().map(cell_kind).collect();

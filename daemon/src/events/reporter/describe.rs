@@ -169,7 +169,7 @@ impl<'a> Describer<'a> {
                     None => line,
                 }
             }
-            Gossip::Toggled { key, .. } => {
+            Gossip::VisibilityChanged { key, .. } => {
                 LogEvent::new(Level::Trace, "lease.toggled").with("key", key.to_string())
             }
             Gossip::ExchangeDone { peer, equal, sent, received, after } => {
@@ -226,7 +226,7 @@ impl<'a> Describer<'a> {
                 .with("peer", self.name(from))
                 .with("dot", dot_text(dot))
                 .with("why", why.as_str()),
-            Gossip::CellsComing { from, cells, of } => {
+            Gossip::TransferProgress { from, cells, of } => {
                 let line = LogEvent::new(Level::Info, "transfer.progress").with("peer", self.name(from));
                 let line = line.with("cells", *cells);
                 match of {
@@ -234,7 +234,7 @@ impl<'a> Describer<'a> {
                     None => line,
                 }
             }
-            Gossip::CellsDone { from, cells, after } => LogEvent::new(Level::Info, "transfer.done")
+            Gossip::TransferDone { from, cells, after } => LogEvent::new(Level::Info, "transfer.done")
                 .with("peer", self.name(from))
                 .with("cells", *cells)
                 .with("took_ms", millis(after)),
@@ -250,7 +250,7 @@ impl<'a> Describer<'a> {
                 let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
                 line.with("keys", *keys).with("overwritten", *overwritten)
             }
-            Gossip::CellsRefused { from, why } => self.refused("transfer.refused", from, why),
+            Gossip::TransferRefused { from, why } => self.refused("transfer.refused", from, why),
             Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
                 .with("author", self.name(&dot.replica.node))
                 .with("dot", dot_text(dot)),
@@ -278,7 +278,7 @@ pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
         Path::Pushed { by } => (TracePath::Pushed, Some(by)),
         Path::Relayed { by } => (TracePath::Relayed, Some(by)),
         Path::Synced { from } => (TracePath::Synced, Some(from)),
-        Path::Joined { from } => (TracePath::Transferred, Some(from)),
+        Path::Transferred { from } => (TracePath::Transferred, Some(from)),
     }
 }
 

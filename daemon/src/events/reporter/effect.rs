@@ -6,45 +6,47 @@
 use crate::events::LogEvent;
 use chinwag_api::Count;
 use chinwag_base::Value;
-use chinwag_crdt::What;
+use chinwag_crdt::ChangeKind;
 use serde_json::json;
 
 /// Values in one event. A deleted set can have any number of elements.
 const VALUES_MAX: usize = 16;
 
 /// The operation behind a change; `none` if a read shows no difference.
-pub(crate) const fn op(what: &What) -> &'static str {
+pub(crate) const fn op(what: &ChangeKind) -> &'static str {
     match what {
-        What::Set { .. } => "set",
-        What::Deleted { .. } => "del",
-        What::Incremented { .. } => "incr",
-        What::Reset { .. } => "reset",
-        What::Added { .. } => "add",
-        What::Removed { .. } => "rm",
-        What::Enabled => "enable",
-        What::NoEffect => "none",
+        ChangeKind::Set { .. } => "set",
+        ChangeKind::Deleted { .. } => "del",
+        ChangeKind::Incremented { .. } => "incr",
+        ChangeKind::Reset { .. } => "reset",
+        ChangeKind::Added { .. } => "add",
+        ChangeKind::Removed { .. } => "rm",
+        ChangeKind::Enabled => "enable",
+        ChangeKind::NoEffect => "none",
     }
 }
 
 impl LogEvent {
     /// Adds the values that a write changed. Empty fields are omitted.
-    pub(crate) fn with_effect(self, what: &What) -> Self {
+    pub(crate) fn with_effect(self, what: &ChangeKind) -> Self {
         match what {
-            What::Set { value, was, concurrent, shown } => {
+            ChangeKind::Set { value, was, concurrent, shown } => {
                 let line = self.with("value", text(value)).with_values("was", was);
                 line.with_if("concurrent", *concurrent).with_if("hidden", !shown)
             }
-            What::Deleted { kind, was, survives } => {
+            ChangeKind::Deleted { kind, was, survives } => {
                 self.with("kind", kind.as_str()).with_values("was", was).with_if("survives", *survives)
             }
-            What::Incremented { by, total } => {
+            ChangeKind::Incremented { by, total } => {
                 self.with("by", json!(Count(*by))).with("total", json!(Count(*total)))
             }
-            What::Reset { taken, total } => {
+            ChangeKind::Reset { taken, total } => {
                 self.with("taken", json!(Count(*taken))).with("total", json!(Count(*total)))
             }
-            What::Added { element } | What::Removed { element } => self.with("value", text(element)),
-            What::Enabled | What::NoEffect => self,
+            ChangeKind::Added { element } | ChangeKind::Removed { element } => {
+                self.with("value", text(element))
+            }
+            ChangeKind::Enabled | ChangeKind::NoEffect => self,
         }
     }
 

@@ -6,7 +6,7 @@
 //! from it.
 
 use chinwag_base::{Digest, Key, Value};
-use chinwag_crdt::{Change, Kind, Read, Replica, What};
+use chinwag_crdt::{Change, ChangeKind, Kind, Read, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cells with hidden values, as watchers know them. It shares the values with the replica.
@@ -24,7 +24,7 @@ impl Hidden {
     /// The changes that replace an entry's change; `None` if the cell has no hidden values.
     pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
-        if matches!(change.what, What::Incremented { .. } | What::Reset { .. }) {
+        if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {
             return None;
         }
         if self.0.get(&change.key)?.stored == replica.cell_digest(&change.key) {
@@ -34,7 +34,7 @@ impl Hidden {
         Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
     }
 
-    /// The changes when values of a cell are hidden or shown again. `stored` is from [`Replica::take_toggled`].
+    /// The changes when values of a cell are hidden or shown again. `stored` is from [`Replica::take_visibility_changes`].
     pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
         let effects = match self.0.remove(key) {
@@ -52,14 +52,14 @@ impl Hidden {
 }
 
 /// The changes of register, set and flag from one content of a cell to another.
-fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<What> {
+fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
     let (before, after) = (Parts::of(before), Parts::of(after));
-    let deleted = |kind, was| What::Deleted { kind, was, survives: false };
+    let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();
     let was: Vec<Value> = before.value.into_iter().cloned().collect();
     match after.value {
         Some(value) if before.value != after.value => {
-            effects.push(What::Set {
+            effects.push(ChangeKind::Set {
                 value: value.clone(),
                 was,
                 concurrent: after.has_siblings,
@@ -73,13 +73,13 @@ fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<What> {
         before
             .elements
             .difference(&after.elements)
-            .map(|removed| What::Removed { element: (*removed).clone() }),
+            .map(|removed| ChangeKind::Removed { element: (*removed).clone() }),
     );
     effects.extend(
-        after.elements.difference(&before.elements).map(|new| What::Added { element: (*new).clone() }),
+        after.elements.difference(&before.elements).map(|new| ChangeKind::Added { element: (*new).clone() }),
     );
     if before.is_on != after.is_on {
-        effects.push(if after.is_on { What::Enabled } else { deleted(Kind::Flag, Vec::new()) });
+        effects.push(if after.is_on { ChangeKind::Enabled } else { deleted(Kind::Flag, Vec::new()) });
     }
     effects
 }

@@ -102,7 +102,7 @@ impl Reporter {
                 }
                 self.writes.applied((now, at), change, (*path, *age_ms), replica, &self.names);
             }
-            Event::Gossip(Gossip::Toggled { key, stored }) => {
+            Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
                 let changes = self.changes.toggled(at, key, stored, replica, &self.names);
                 self.events.bus().publish_changes(changes);
                 self.events.emit_at(at, self.describe(event));

@@ -10,7 +10,7 @@ use crate::events::reporter::effect::op;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_CONFLICTS_MAX;
 use chinwag_base::{Key, Moment, WallTime};
-use chinwag_crdt::{Change, Conflict, Replica, What};
+use chinwag_crdt::{Change, ChangeKind, Conflict, Replica};
 use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +49,10 @@ impl WriteLog {
     ) {
         let adds = matches!(
             change.what,
-            What::Set { .. } | What::Added { .. } | What::Incremented { .. } | What::Enabled
+            ChangeKind::Set { .. }
+                | ChangeKind::Added { .. }
+                | ChangeKind::Incremented { .. }
+                | ChangeKind::Enabled
         );
         if adds && let Some((key, _)) = replica.conflict(&change.key) {
             if self.conflicts.len() < LOG_CONFLICTS_MAX {
@@ -60,11 +63,11 @@ impl WriteLog {
         }
         let author = match path {
             Path::Local => None,
-            Path::Synced { .. } | Path::Joined { .. } if self.is_catching_up => return,
+            Path::Synced { .. } | Path::Transferred { .. } if self.is_catching_up => return,
             Path::Pushed { by: peer }
             | Path::Relayed { by: peer }
             | Path::Synced { from: peer }
-            | Path::Joined { from: peer } => {
+            | Path::Transferred { from: peer } => {
                 // A state transfer doesn't show which write removed a value.
                 Some(change.dot.map_or(peer, |dot| dot.replica.node))
             }

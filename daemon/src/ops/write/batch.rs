@@ -68,7 +68,7 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
         return Err(Failure::new(Kind::BadRequest, "`add` and `rm` need at least one element"));
     }
     if let Some(term) = term_of(*ttl_ms, *ephemeral)? {
-        ops = ops.into_iter().map(|op| Op::Lend { term, op: Box::new(op) }).collect();
+        ops = ops.into_iter().map(|op| Op::Leased { term, op: Box::new(op) }).collect();
     }
     if let Some(condition) = condition.as_ref().map(condition_of).transpose()? {
         // Only the first operation is conditional, because the others would see its effect.
@@ -80,7 +80,7 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
 fn term_of(ttl_ms: Option<u64>, ephemeral: bool) -> Result<Option<Term>, Failure> {
     match (ttl_ms, ephemeral) {
         (None, false) => Ok(None),
-        (None, true) => Ok(Some(Term::Life)),
+        (None, true) => Ok(Some(Term::Ephemeral)),
         (Some(ms), false) => Ok(Some(Term::Ms(ms))),
         (Some(_), true) => {
             Err(Failure::new(Kind::BadRequest, "an operation has `ttl_ms` or `ephemeral`, not both"))

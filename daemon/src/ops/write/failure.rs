@@ -25,7 +25,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
             OpError::WrongKind { .. } | OpError::KindNotLive { .. } => Kind::WrongKind,
             OpError::Conflict { .. } => Kind::Conflict,
             OpError::NoSuchKey { .. } => Kind::NoSuchKey,
-            OpError::NotForATime { .. } => Kind::BadRequest,
+            OpError::NotLeasable { .. } => Kind::BadRequest,
             OpError::NoSuchElement { .. } => Kind::NoSuchElement,
             OpError::Overflow { .. } => Kind::Overflow,
             OpError::Unmet { .. } => Kind::ConditionFailed,

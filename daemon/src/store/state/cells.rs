@@ -2,12 +2,12 @@
 //!
 //! A start is nearly all this: a million cells are a million checksums to verify, values to decode and terms to hash. The
 //! table is walked by one thread at a time, which takes a batch of rows as they are; what is in them each finds out by
-//! itself. A [`Stock`] does not mind in which order its stretches come.
+//! itself. A [`CellStoreBuilder`] does not mind in which order its stretches come.
 
 use super::rows::Row as _;
 use super::state::OUT_OF_PLACE;
 use chinwag_base::Key;
-use chinwag_crdt::{Part, Stock};
+use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -27,7 +27,7 @@ impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> Pieces for T {}
 #[derive(Default)]
 pub(super) struct Scanned {
     /// The cells of which every piece is believed.
-    pub(super) cells: Stock,
+    pub(super) cells: CellStoreBuilder,
     /// The pieces that are not believed.
     pub(super) bad: Vec<BadPiece>,
     /// The keys of the cells that such a piece is missing in.
@@ -146,8 +146,8 @@ impl Batch {
     }
 
     /// The cells that these rows are.
-    fn cells(&self, but: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> Stock {
-        let mut cells = Stock::default();
+    fn cells(&self, but: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> CellStoreBuilder {
+        let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
         let (mut text_from, mut row_from) = (0, 0);
         for &(text_to, index, row_to) in &self.pieces {

@@ -12,7 +12,7 @@ use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
 use super::{guarded, journal, open_database};
 use chinwag_api::{CheckedStore, Failure};
 use chinwag_base::{Key, ReplicaId};
-use chinwag_crdt::{Audit, Replica, Stock};
+use chinwag_crdt::{Audit, CellStoreBuilder, Replica};
 use chinwag_gossip::Recovered;
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 use std::ops::RangeInclusive;
@@ -91,7 +91,7 @@ fn read(
     if let Some(pieces) = table(txn, CHECKPOINT)? {
         counts.checkpoint_rows = pieces.len()?;
         bad.extend(bad_copies(&pieces)?);
-        recovered.checkpoint = read_head(&pieces)?.with(Stock::default());
+        recovered.checkpoint = read_head(&pieces)?.with(CellStoreBuilder::default());
         counts.unrepaired = recovered.checkpoint.damaged.len() as u64;
     }
     if let Some(pieces) = table(txn, CELLS)? {
@@ -157,7 +157,8 @@ fn live_again(examined: &mut Examined, Recovered { checkpoint, rows, .. }: Recov
     }
     let (counts, audit) = (&mut examined.counts, replica.audit());
     counts.damaged_rows = examined.bad.len() as u64;
-    [counts.cells, counts.keys, counts.notes] = [audit.cells, audit.keys, audit.notes].map(|n| n as u64);
+    [counts.cells, counts.keys, counts.notes] =
+        [audit.cells, audit.keys, audit.pending_removals].map(|n| n as u64);
     counts.position = replica.position();
     counts.digest = replica.digest();
     counts.clock_digest = replica.clock_digest();

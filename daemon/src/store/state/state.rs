@@ -9,7 +9,7 @@ use super::database::ReadError;
 use super::rows::{Row as _, to_row};
 use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
 use chinwag_base::{Digest, Key};
-use chinwag_crdt::{Checkpoint, Clock, Dot, Row, Session, Stock};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Row, Session};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
@@ -65,7 +65,16 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     }
     drop(cells);
 
-    let Checkpoint { position, clock, session, unsettled, digest, doomed, damaged, cells: _ } = checkpoint;
+    let Checkpoint {
+        position,
+        clock,
+        session,
+        unsettled,
+        digest,
+        pending_removals: doomed,
+        damaged,
+        cells: _,
+    } = checkpoint;
     let bare = session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
     let head = Head { position: *position, session: bare, unsettled: *unsettled };
     let damaged: Vec<&Key> = damaged.iter().collect();
@@ -167,7 +176,7 @@ pub(super) fn read_copy(table: &impl Pieces, copy: &str) -> Result<Checkpoint, R
         session: head.session.map(|session| Session { clock: promised, ..session }),
         unsettled: head.unsettled,
         digest: list::<Digest>(table, copy, DIGEST)?.pop(),
-        doomed: list::<Vec<(Dot, Key)>>(table, copy, DOOMED)?.concat(),
+        pending_removals: list::<Vec<(Dot, Key)>>(table, copy, DOOMED)?.concat(),
         damaged: list::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
         cells: Vec::new(),
     })
@@ -198,7 +207,7 @@ fn read_cells(
     txn: &WriteTransaction,
     damaged: &mut BTreeSet<Key>,
     bad_rows: &mut Vec<BadRow>,
-) -> Result<Stock, ReadError> {
+) -> Result<CellStoreBuilder, ReadError> {
     let mut table = txn.open_table(CELLS)?;
     let Scanned { cells, bad, keys } = scan(&table)?;
     let mut quarantine = txn.open_table(QUARANTINE)?;

@@ -6,7 +6,7 @@ use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
 use chinwag_base::{Keypair, NodeId, OverlayId, ReplicaId};
 use chinwag_crdt::{
-    Checkpoint, Clock, Dot, Entry, Extent, Op, Place, Promise, Replica, Row as LogRow, Signer, Slice,
+    Checkpoint, Clock, Cursor, Dot, Entry, Extent, Op, Replica, Row as LogRow, Signer, Slice, TransferContext,
 };
 use chinwag_gossip::{BatchId, MemoryStore};
 use redb::ReadableDatabase;
@@ -295,8 +295,8 @@ pub(super) fn rich() -> Replica {
     other.stage_local(&[Op::Delete { key: key("doomed"), kind: None }], NOW).unwrap();
     one.stage_remote((*other.staged()[0]).clone(), NOW);
     one.commit();
-    one.promise(Promise { clock: other.clock().clone(), ..Promise::default() });
-    let until = Some(Place::end_of(key("a")));
+    one.begin_transfer(TransferContext { clock: other.clock().clone(), ..TransferContext::default() });
+    let until = Some(Cursor::end_of(key("a")));
     one.join(&Slice { extent: Extent::Range { after: None, until }, cells: Vec::new() });
     one
 }
@@ -321,8 +321,9 @@ async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
         clock.insert(Dot::new(ReplicaId { node: node((n % 50) as u8), generation }, 1));
     }
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
-    let pieces = Promise::of_clock(clock.clone()).into_pieces().into_iter().map(LogRow::Piece);
-    let rows: Vec<LogRow> = std::iter::once(LogRow::Promised(Promise::default())).chain(pieces).collect();
+    let pieces = TransferContext::of_clock(clock.clone()).into_pieces().into_iter().map(LogRow::ContextPiece);
+    let rows: Vec<LogRow> =
+        std::iter::once(LogRow::TransferBegun(TransferContext::default())).chain(pieces).collect();
     assert!((1..).zip(&rows).all(|(position, row)| replica.replay(position, row.clone())));
     let checkpoint = replica.checkpoint();
 
@@ -350,7 +351,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     memory.commit(1, &rows(&all));
 
     let checkpoint = replica.checkpoint();
-    assert!(checkpoint.doomed.len() == 1 && checkpoint.session.is_some() && checkpoint.unsettled);
+    assert!(checkpoint.pending_removals.len() == 1 && checkpoint.session.is_some() && checkpoint.unsettled);
     let store = open(&path, NOW, 2).unwrap().store;
     assert!(matches!(check(store, checkpoint.clone(), 12).await, Stored::Checkpointed));
     memory.checkpoint(checkpoint, 12);
@@ -364,7 +365,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
         replica.stage_local(&[Op::Delete { key: k.parse().unwrap(), kind: None }], NOW).unwrap();
         replica.commit();
     }
-    replica.break_promise();
+    replica.abort_transfer();
     let checkpoint = replica.checkpoint();
     assert!(matches!(check(opened.store, checkpoint.clone(), u64::MAX).await, Stored::Checkpointed));
     memory.checkpoint(checkpoint, u64::MAX);

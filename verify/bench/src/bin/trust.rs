@@ -188,7 +188,7 @@ async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
     let network = hostile.network().await.context("the hostile member has no network")?;
     let floods = [
         ("calm", None),
-        ("requests", Some(Message::More { number: 0, after: None })),
+        ("requests", Some(Message::NextSlice { number: 0, after: None })),
         ("acks", Some(Message::Ack { clock: Default::default() })),
         ("copies", Some(relay(&first).await?)),
     ];

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use chinwag_base::{Generation, Key, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime, codec};
-use chinwag_crdt::{Checkpoint, Dot, Dots, Effect, Entry, Hlc, Op, Place, Replica, Row, Signer, Stock};
+use chinwag_crdt::{Checkpoint, Dot, Dots, Effect, Entry, Hlc, Op, Cursor, Replica, Row, Signer, CellStoreBuilder};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::Arc;
@@ -141,9 +141,9 @@ pub fn ideal_bytes(entry: &Entry) -> usize {
 }
 
 /// The whole state of a replica, as on its disk with an empty log.
-pub fn checkpoint(replica: &Replica) -> Checkpoint<Stock> {
-    let mut cells = Stock::default();
-    let mut after: Option<Place> = None;
+pub fn checkpoint(replica: &Replica) -> Checkpoint<CellStoreBuilder> {
+    let mut cells = CellStoreBuilder::default();
+    let mut after: Option<Cursor> = None;
     loop {
         let slice = replica.slice_after(after.as_ref(), usize::MAX);
         for (key, parts) in slice.cells {

@@ -14,7 +14,7 @@ use super::material::{self, Material, WALL_MS, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
 use chinwag_base::{Digest, Key, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Dot, Dots, Effect, Entry, Extent, Hlc, Place, Replica, Staged};
+use chinwag_crdt::{Bundle, Dot, Dots, Effect, Entry, Extent, Hlc, Cursor, Replica, Staged};
 use crdts::{CmRDT, CvRDT, MVReg, Map, Orswot};
 use serde_json::json;
 use std::hint::black_box;
@@ -195,8 +195,8 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
 
 /// Merges the whole state of another replica in slices, like a session.
 fn join_all(ours: &mut Replica, theirs: &Replica) {
-    ours.promise(theirs.promised());
-    let mut after: Option<Place> = None;
+    ours.begin_transfer(theirs.transfer_context());
+    let mut after: Option<Cursor> = None;
     loop {
         let slice = theirs.slice_after(after.as_ref(), chinwag_base::limits::CHUNK_BYTES_MAX);
         ours.join(&slice);
@@ -205,7 +205,7 @@ fn join_all(ours: &mut Replica, theirs: &Replica) {
             _ => break,
         }
     }
-    ours.cover();
+    ours.complete_transfer();
 }
 
 /// Applies operations of `crdts`, and returns the time. Each one adds the hash of `hashed` bytes to a digest, if given.

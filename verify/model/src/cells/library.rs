@@ -63,7 +63,7 @@ impl Shown {
         Shown {
             clock: replica.clock_digest(),
             digest: replica.digest(),
-            doomed: replica.doomed(),
+            doomed: replica.pending_removals(),
             reads: replica.keys().filter_map(read).collect(),
         }
     }

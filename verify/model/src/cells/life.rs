@@ -5,7 +5,7 @@ use super::writes::{WriteId, Writes};
 use crate::deltas::writes::Ask;
 use chinwag_base::{Key, ReplicaId, WallTime};
 use chinwag_crdt::{
-    Checkpoint, Dot, Entry, Extent, Part, PartId, Place, Promise, Replica, Row, Slice, Staged,
+    Checkpoint, Cursor, Dot, Entry, Extent, Part, PartId, Replica, Row, Slice, Staged, TransferContext,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -116,7 +116,7 @@ impl<T: Debug + PartialEq> Messages<T> {
 #[derive(Debug, Default)]
 pub(crate) struct Said {
     pub(crate) writes: Writes,
-    pub(crate) promises: Messages<Promise>,
+    pub(crate) promises: Messages<TransferContext>,
     pub(crate) slices: Messages<Slice>,
 }
 
@@ -146,10 +146,10 @@ impl Life {
             Step::Entry(id) => self.entry(rules, &said.writes.get(*id).entry),
             Step::Promise(id) => {
                 let promise = said.promises.get(*id).clone();
-                self.has_refused |= self.replica.admit_promise(&promise, |_| true).is_err();
-                self.replica.promise(promise.clone());
+                self.has_refused |= self.replica.admit_context(&promise, |_| true).is_err();
+                self.replica.begin_transfer(promise.clone());
                 self.is_told = false;
-                self.disk.log(&self.replica, Row::Promised(promise));
+                self.disk.log(&self.replica, Row::TransferBegun(promise));
             }
             Step::Join(id) => {
                 self.replica.session()?;
@@ -157,20 +157,20 @@ impl Life {
                 for slice in rules.joined(slice) {
                     self.has_refused |= self.replica.admit_slice(&slice).is_err();
                     self.replica.join(&slice);
-                    self.disk.log(&self.replica, Row::Joined(slice));
+                    self.disk.log(&self.replica, Row::Slice(slice));
                 }
                 self.is_told = rules.is_last(slice);
             }
             Step::Cover => {
                 self.replica.session().filter(|_| self.is_told)?;
-                self.replica.cover();
-                self.disk.log(&self.replica, Row::Covered);
+                self.replica.complete_transfer();
+                self.disk.log(&self.replica, Row::TransferCompleted);
             }
             Step::Break => {
                 self.replica.session()?;
-                self.replica.break_promise();
+                self.replica.abort_transfer();
                 if rules.logs_what_is_broken() {
-                    self.disk.log(&self.replica, Row::Broken);
+                    self.disk.log(&self.replica, Row::TransferAborted);
                 }
             }
             Step::DropFloors(over) => {
@@ -197,10 +197,10 @@ impl Life {
         match self.replica.stage_remote(Entry::clone(entry), wall(0)) {
             Staged::New => drop(self.replica.commit()),
             // Recovery ignores sessions.
-            Staged::Promised if rules.takes_what_is_promised() => {
+            Staged::InTransfer if rules.takes_what_is_promised() => {
                 _ = self.replica.recover(Entry::clone(entry));
             }
-            Staged::Duplicate | Staged::Promised => return,
+            Staged::Duplicate | Staged::InTransfer => return,
             Staged::Refused(_) => {
                 self.has_refused = true;
                 return;
@@ -241,7 +241,7 @@ fn part_name(part: &Part) -> PartName {
 /// The progress of a session.
 type Done = Option<(Key, Option<(u8, Name)>)>;
 
-fn done(place: &Place) -> (Key, Option<(u8, Name)>) {
+fn done(place: &Cursor) -> (Key, Option<(u8, Name)>) {
     let id = place.part.map(|part| match part {
         PartId::Sibling(dot) => (0, name(dot)),
         PartId::Element(dot) => (1, name(dot)),
@@ -271,7 +271,12 @@ impl Outside {
             digest: replica.digest().to_bytes(),
             session,
             cells: parts(replica).into_iter().map(cell).collect(),
-            doomed: replica.promised().doomed.into_iter().map(|(dot, key)| (name(dot), key)).collect(),
+            doomed: replica
+                .transfer_context()
+                .pending_removals
+                .into_iter()
+                .map(|(dot, key)| (name(dot), key))
+                .collect(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Rules with one error each. The checker must find a counterexample for every one.
 
 use super::rules::Rules;
-use chinwag_crdt::{Clock, Dot, Extent, Part, Promise, Replica, Slice};
+use chinwag_crdt::{Clock, Dot, Extent, Part, Replica, Slice, TransferContext};
 
 /// Promised entries are accepted during the session.
 #[derive(Debug, Clone, Copy)]
@@ -18,8 +18,8 @@ impl Rules for PromisedIsTaken {
 pub struct PromiseWithoutDoomed;
 
 impl Rules for PromiseWithoutDoomed {
-    fn promised(&self, replica: &Replica) -> Promise {
-        Promise { doomed: Vec::new(), ..replica.promised() }
+    fn promised(&self, replica: &Replica) -> TransferContext {
+        TransferContext { pending_removals: Vec::new(), ..replica.transfer_context() }
     }
 }
 
@@ -28,8 +28,8 @@ impl Rules for PromiseWithoutDoomed {
 pub struct PromiseWithoutFloors;
 
 impl Rules for PromiseWithoutFloors {
-    fn promised(&self, replica: &Replica) -> Promise {
-        Promise { floors: Vec::new(), ..replica.promised() }
+    fn promised(&self, replica: &Replica) -> TransferContext {
+        TransferContext { floors: Vec::new(), ..replica.transfer_context() }
     }
 }
 
@@ -123,8 +123,8 @@ fn without_gaps(clock: &Clock) -> Clock {
 }
 
 impl Rules for PromiseWithoutGaps {
-    fn promised(&self, replica: &Replica) -> Promise {
-        Promise { clock: without_gaps(replica.clock()), ..replica.promised() }
+    fn promised(&self, replica: &Replica) -> TransferContext {
+        TransferContext { clock: without_gaps(replica.clock()), ..replica.transfer_context() }
     }
 
     fn may_tell(&self, replica: &Replica, clock: &Clock) -> bool {

@@ -1,7 +1,7 @@
 //! The rules for whole cells: those of a real [`Replica`], unless a mutant replaces one.
 
 use super::life;
-use chinwag_crdt::{Clock, Promise, Replica, Slice};
+use chinwag_crdt::{Clock, Replica, Slice, TransferContext};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
@@ -11,8 +11,8 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// The promise of that replica.
-    fn promised(&self, replica: &Replica) -> Promise {
-        replica.promised()
+    fn promised(&self, replica: &Replica) -> TransferContext {
+        replica.transfer_context()
     }
 
     /// Whether that replica may send slices for a session with this clock.

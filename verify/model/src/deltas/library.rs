@@ -238,7 +238,7 @@ impl<R: Rules> Library<R> {
             staged.clone(),
             replica.digest().to_bytes(),
             replica.clock_digest().to_bytes(),
-            format!("{read:?} {}", replica.doomed()),
+            format!("{read:?} {}", replica.pending_removals()),
             has_refused,
             next.dot,
             next.hlc,
@@ -271,7 +271,7 @@ impl<R: Rules> Library<R> {
             other.recover(Entry::clone(&shelves.writes.get(*id).entry));
         }
         let outside = |replica: &Replica| {
-            (replica.digest(), replica.clock_digest(), replica.clock().clone(), replica.doomed())
+            (replica.digest(), replica.clock_digest(), replica.clock().clone(), replica.pending_removals())
         };
         outside(replica) == outside(&other) && *read == other.get(&self.key)
     }

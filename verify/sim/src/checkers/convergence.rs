@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_late_write_restarts_the_time_limit() {
-        let what = chinwag_crdt::What::Enabled;
+        let what = chinwag_crdt::ChangeKind::Enabled;
         let key = "flag/a".parse().unwrap();
         let written = (2400, Fact::Applied { host: Host(2), key, what, local: true });
         let looks = |back| [(1800, summed(2, "y", "c")), written.clone(), (back, summed(2, "x", "c"))];

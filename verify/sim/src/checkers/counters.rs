@@ -15,7 +15,7 @@ use super::ledger::{Fate, Ledger};
 use super::reads::{LastReads, names};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Key;
-use chinwag_crdt::{Op, Read, What};
+use chinwag_crdt::{ChangeKind, Op, Read};
 use std::collections::BTreeMap;
 
 /// Up to this many uncertain increments, all combinations are tried: at most a million sums.
@@ -63,7 +63,7 @@ impl Checker for Counters {
             Fact::Applied {
                 host,
                 key,
-                what: What::Incremented { total, .. } | What::Reset { total, .. },
+                what: ChangeKind::Incremented { total, .. } | ChangeKind::Reset { total, .. },
                 ..
             }
             | Fact::Shown { host, key, read: Some(Read::Counter(total)) } => {
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_sum_above_all_requests_is_reported_at_once() {
-        let more = |total| vec![applied(0, "count/a", What::Incremented { by: 1, total }, false)];
+        let more = |total| vec![applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
         assert_eq!(wrong(more(118), Some(Read::Counter(7))).len(), 0);
         assert_eq!(wrong(more(119), Some(Read::Counter(7))).len(), 1);
         assert_eq!(wrong(vec![], Some(Read::Counter(1007))).len(), 2, "refused: above all, and no subset");

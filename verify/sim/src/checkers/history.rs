@@ -3,7 +3,7 @@
 use super::{Checker, Patience};
 use crate::observation::{Answer, Damage, Fact, Host, Lost, Observation, Request, Stop};
 use chinwag_base::{Generation, Incarnation, Key, Moment, ReplicaId, Value};
-use chinwag_crdt::{Dot, Hlc, Kind, Op, Read, Sibling, What};
+use chinwag_crdt::{ChangeKind, Dot, Hlc, Kind, Op, Read, Sibling};
 use chinwag_membership::State;
 use std::time::Duration;
 
@@ -122,24 +122,24 @@ pub(crate) fn refused(request: u64) -> Fact {
     Fact::Answered { request: Request(request), answer: Answer::Refused }
 }
 
-pub(crate) fn applied(host: u32, k: &str, what: What, local: bool) -> Fact {
+pub(crate) fn applied(host: u32, k: &str, what: ChangeKind, local: bool) -> Fact {
     Fact::Applied { host: Host(host), key: key(k), what, local }
 }
 
-pub(crate) fn was_set(v: &str, was: &[&str]) -> What {
-    What::Set { value: value(v), was: values(was), concurrent: false, shown: true }
+pub(crate) fn was_set(v: &str, was: &[&str]) -> ChangeKind {
+    ChangeKind::Set { value: value(v), was: values(was), concurrent: false, shown: true }
 }
 
-pub(crate) fn was_deleted(was: &[&str]) -> What {
-    What::Deleted { kind: Kind::Register, was: values(was), survives: false }
+pub(crate) fn was_deleted(was: &[&str]) -> ChangeKind {
+    ChangeKind::Deleted { kind: Kind::Register, was: values(was), survives: false }
 }
 
-pub(crate) fn was_added(v: &str) -> What {
-    What::Added { element: value(v) }
+pub(crate) fn was_added(v: &str) -> ChangeKind {
+    ChangeKind::Added { element: value(v) }
 }
 
-pub(crate) fn was_removed(v: &str) -> What {
-    What::Removed { element: value(v) }
+pub(crate) fn was_removed(v: &str) -> ChangeKind {
+    ChangeKind::Removed { element: value(v) }
 }
 
 pub(crate) fn shown(host: u32, k: &str, read: Option<Read>) -> Fact {

@@ -6,7 +6,7 @@
 use super::ledger::{Certainty, Entry, Fate, Ledger, OpId};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Moment, Value};
-use chinwag_crdt::{Kind, Op, What};
+use chinwag_crdt::{ChangeKind, Kind, Op};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All writes of all registers.
@@ -91,9 +91,9 @@ impl Registers {
         }
     }
 
-    fn apply(&mut self, host: Host, key: &Key, what: &What) {
+    fn apply(&mut self, host: Host, key: &Key, what: &ChangeKind) {
         match what {
-            What::Set { value, was, .. } => {
+            ChangeKind::Set { value, was, .. } => {
                 if let Some(write) = self.writes.get_mut(value) {
                     write.is_applied = true;
                 }
@@ -103,7 +103,7 @@ impl Registers {
                     }
                 }
             }
-            What::Deleted { kind: Kind::Register, was, .. } => {
+            ChangeKind::Deleted { kind: Kind::Register, was, .. } => {
                 self.deletes.push((key.clone(), host));
                 self.deleted.insert((key.clone(), host));
                 for was in was {

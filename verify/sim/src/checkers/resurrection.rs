@@ -16,7 +16,7 @@ use super::reads::{LastReads, names};
 use super::registers::Registers;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{Op, Read, What};
+use chinwag_crdt::{ChangeKind, Op, Read};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 
@@ -87,16 +87,19 @@ impl Checker for Resurrection {
 }
 
 impl Resurrection {
-    fn apply(&mut self, host: Host, key: &Key, what: &What, wrong: &mut Vec<String>) {
+    fn apply(&mut self, host: Host, key: &Key, what: &ChangeKind, wrong: &mut Vec<String>) {
         match what {
-            What::Set { value, was, .. } => {
+            ChangeKind::Set { value, was, .. } => {
                 self.see(host, key, [value], wrong);
                 self.go(host, key, was);
             }
-            What::Added { element } => self.see(host, key, [element], wrong),
-            What::Removed { element } => self.go(host, key, std::slice::from_ref(element)),
-            What::Deleted { was, .. } => self.go(host, key, was),
-            What::Incremented { .. } | What::Reset { .. } | What::Enabled | What::NoEffect => {}
+            ChangeKind::Added { element } => self.see(host, key, [element], wrong),
+            ChangeKind::Removed { element } => self.go(host, key, std::slice::from_ref(element)),
+            ChangeKind::Deleted { was, .. } => self.go(host, key, was),
+            ChangeKind::Incremented { .. }
+            | ChangeKind::Reset { .. }
+            | ChangeKind::Enabled
+            | ChangeKind::NoEffect => {}
         }
     }
 

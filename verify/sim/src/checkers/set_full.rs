@@ -12,7 +12,7 @@ use super::ledger::{Fate, Ledger};
 use super::reads::{LastReads, names};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{Op, Read, What};
+use chinwag_crdt::{ChangeKind, Op, Read};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ impl Checker for SetFull {
         self.ledger.observe(observation);
         self.reads.observe(observation);
         match &observation.fact {
-            Fact::Applied { key, what: What::Added { element }, .. } if key.namespace() == "set" => {
+            Fact::Applied { key, what: ChangeKind::Added { element }, .. } if key.namespace() == "set" => {
                 self.see(key, std::slice::from_ref(element));
             }
             Fact::Shown { key, read: Some(Read::Set(elements)), .. } if key.namespace() == "set" => {

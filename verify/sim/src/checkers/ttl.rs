@@ -34,7 +34,7 @@ impl Checker for Ttl {
             Fact::Skipped { time } => self.skipped += *time,
             Fact::Asked { ops, .. } => {
                 for op in ops.iter().filter(|op| op.key().namespace() == NAMESPACE) {
-                    if let Op::Lend { term: Term::Ms(ms), .. } = op {
+                    if let Op::Leased { term: Term::Ms(ms), .. } = op {
                         self.ends.insert(op.key().clone(), now + Duration::from_millis(*ms));
                     }
                 }
@@ -67,7 +67,7 @@ mod tests {
     use crate::observation::Host;
 
     fn violations<const N: usize>(history: [(u64, Fact); N]) -> usize {
-        let lend = Op::Lend { term: Term::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
+        let lend = Op::Leased { term: Term::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
         judge(&mut Ttl::default(), [(1_000, asked(1, 0, [lend]))].into_iter().chain(history)).len()
     }
 

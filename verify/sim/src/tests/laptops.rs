@@ -144,7 +144,7 @@ struct OtherTtl(u64);
 impl Saboteur for OtherTtl {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input
-            && let [Op::Lend { term, .. }] = &mut ops[..]
+            && let [Op::Leased { term, .. }] = &mut ops[..]
         {
             *term = Term::Ms(self.0);
         }

@@ -1,7 +1,7 @@
 //! Plots of a run, as SVG: phi over time, the fraction of hosts that have a write, and missing entries per host.
 
 use chinwag_base::{HealthKind, Key, MemberHealth, Moment, Value};
-use chinwag_crdt::{Clock, What};
+use chinwag_crdt::{ChangeKind, Clock};
 use chinwag_sim::observation::{Fact, Host, Observation};
 use chinwag_sim::plan::{Action, Plan};
 use chinwag_sim::world::World;
@@ -89,7 +89,9 @@ impl Pictures {
             Fact::Healed => self.healed = Some(seconds(observation.at)),
             Fact::Applied { key, what, local, .. } => {
                 self.written += u64::from(*local);
-                let (What::Set { value, .. } | What::Added { element: value }) = what else { return };
+                let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else {
+                    return;
+                };
                 let name = (key.clone(), value.clone());
                 if *local {
                     self.writes += 1;

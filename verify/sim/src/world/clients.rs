@@ -243,9 +243,9 @@ fn op_of(node: &Node, wish: Wish, name: &str, draw: u64) -> Option<Op> {
     let replica = node.gossip().replica();
     Some(match wish {
         Wish::Set(k) if draw.is_multiple_of(RARE) => {
-            let term = if draw & 1 << 20 == 0 { Term::Ms(500 + draw % 4_000) } else { Term::Life };
+            let term = if draw & 1 << 20 == 0 { Term::Ms(500 + draw % 4_000) } else { Term::Ephemeral };
             let op = Op::Set { key: place("lent", k), value: value(name) };
-            Op::Lend { term, op: Box::new(op) }
+            Op::Leased { term, op: Box::new(op) }
         }
         Wish::Set(k) if draw % RARE == 1 => {
             let key = place("flag", k);
@@ -268,7 +268,7 @@ fn op_of(node: &Node, wish: Wish, name: &str, draw: u64) -> Option<Op> {
         Wish::Set(k) => Op::Set { key: place("reg", k), value: value(name) },
         Wish::Ttl(ms) => {
             let key = format!("{}/{name}", ttl::NAMESPACE).parse().expect("a key, because it is short");
-            Op::Lend { term: Term::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
+            Op::Leased { term: Term::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
         }
         Wish::Delete(k) => {
             let key = place("reg", k);

@@ -52,10 +52,10 @@ impl Disk {
         for row in rows {
             match row {
                 Row::Bundle(bundle) => bundle.dots().for_each(|dot| _ = self.covers.insert(dot)),
-                Row::Promised(promise) => self.promised = promise.clock.clone(),
-                Row::Piece(piece) => self.promised.merge(&piece.clock),
-                Row::Covered => self.covers.merge(&self.promised),
-                Row::Joined(_) | Row::Broken | Row::Forsaken | Row::Lost => {}
+                Row::TransferBegun(promise) => self.promised = promise.clock.clone(),
+                Row::ContextPiece(piece) => self.promised.merge(&piece.clock),
+                Row::TransferCompleted => self.covers.merge(&self.promised),
+                Row::Slice(_) | Row::TransferAborted | Row::DamageAccepted | Row::Lost => {}
             }
         }
         self.state.commit(first, rows);

@@ -108,9 +108,9 @@ impl World {
                     Path::Pushed { .. } => "applied_pushed",
                     Path::Relayed { .. } => "applied_relayed",
                     Path::Synced { .. } => "applied_synced",
-                    Path::Joined { .. } => "applied_joined",
+                    Path::Transferred { .. } => "applied_joined",
                 });
-                if let chinwag_crdt::What::Set { concurrent: true, .. } = change.what {
+                if let chinwag_crdt::ChangeKind::Set { concurrent: true, .. } = change.what {
                     self.count("concurrent_writes");
                 }
                 let local = path == Path::Local;
@@ -145,11 +145,11 @@ impl World {
             E::ClockAhead { .. } => self.count("clocks_ahead"),
             E::EntryRefused { .. } => self.count("entries_refused"),
             E::MessageRefused { .. } => self.count("messages_refused"),
-            E::CellsComing { .. } | E::Toggled { .. } => {}
-            E::CellsDone { .. } => self.count("sessions"),
+            E::TransferProgress { .. } | E::VisibilityChanged { .. } => {}
+            E::TransferDone { .. } => self.count("sessions"),
             E::CellsLost { .. } => self.count("cells_lost"),
             E::Replaced { .. } => self.count("sessions_that_deleted"),
-            E::CellsRefused { .. } => self.count("cells_refused"),
+            E::TransferRefused { .. } => self.count("cells_refused"),
             E::Forked { .. } => self.count("forks"),
             E::Skipped { .. } => self.count("skips"),
             E::CheckpointFailed { .. } => self.count("checkpoints_refused"),
@@ -190,7 +190,7 @@ impl World {
             ("STAGED_BYTES_MAX", gossip.queued_bytes(), limits::STAGED_BYTES_MAX + limits::COMMIT_BYTES_MAX),
             ("WAITS_MAX", gossip.open_waits(), limits::WAITS_MAX),
             ("log_bytes", gossip.replica().log_bytes(), self.plan.state.log_bytes),
-            ("DOOMED_DOTS_MAX", gossip.replica().doomed(), limits::PENDING_REMOVALS_MAX),
+            ("PENDING_REMOVALS_MAX", gossip.replica().pending_removals(), limits::PENDING_REMOVALS_MAX),
             ("STATE_BYTES_MAX", gossip.replica().state_bytes(), 2 * limits::STATE_BYTES_MAX),
             ("DHT_OPERATIONS_MAX", dht.open_requests(), limits::DHT_OPERATIONS_MAX),
             ("RECORDS_MAX", usage.records, limits::RECORDS_MAX),

@@ -11,7 +11,7 @@ use crate::plan::{Hostile as Plan, HostileRole, Trick};
 use crate::sabotage::Saboteur;
 use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Role, Value};
 use chinwag_crdt::{
-    Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Promise, Read, Replaced, Row, Signer,
+    Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Read, Replaced, Row, Signer, TransferContext,
 };
 use chinwag_gossip::{Message, Spans};
 use chinwag_node::wire::{self, Frame};
@@ -121,7 +121,7 @@ impl Hostile {
             }
             Message::Ack { clock } if boasts => self.boast(clock),
             Message::Report(report) if boasts => self.boast(&mut report.clock),
-            Message::Promise { promise: Some(promise), .. } if self.has(Trick::Erase) => {
+            Message::Context { context: Some(promise), .. } if self.has(Trick::Erase) => {
                 self.boast(&mut promise.clock);
             }
             Message::Slice { slice, .. } if self.has(Trick::Erase) => {
@@ -150,8 +150,9 @@ impl Hostile {
         match trick {
             Trick::Omit | Trick::Boast => vec![Message::Ack { clock: self.clock.clone() }],
             Trick::Erase => {
-                let promise = Some(Promise { clock: self.clock.clone(), ..Promise::default() });
-                vec![Message::Promise { number, promise, cells: 0, symbols: Vec::new() }]
+                let promise =
+                    Some(TransferContext { clock: self.clock.clone(), ..TransferContext::default() });
+                vec![Message::Context { number, context: promise, cells: 0, symbols: Vec::new() }]
             }
             Trick::Forge => {
                 let others = self.clock.replicas().filter(|replica| replica.node != own.id());
@@ -178,9 +179,9 @@ impl Hostile {
                 replica.into_iter().for_each(|replica| _ = spans.insert(Dot::new(replica, 1)));
                 let questions = [
                     Message::Open { number, symbols: 64, repair: false },
-                    Message::More { number, after: None },
+                    Message::NextSlice { number, after: None },
                     Message::Want { chunk: number, spans },
-                    Message::Tell,
+                    Message::WantClock,
                 ];
                 questions.into_iter().cycle().take(8).collect()
             }

@@ -82,9 +82,9 @@ impl Watched {
         let (mut seen, names) = (Vec::new(), Names::default());
         for change in &changes {
             let from = self.replica.me().node;
-            seen.extend(self.feed.applied(NOW, change, Path::Joined { from }, 0, &self.replica, &names));
+            seen.extend(self.feed.applied(NOW, change, Path::Transferred { from }, 0, &self.replica, &names));
         }
-        for (key, stored) in self.replica.take_toggled() {
+        for (key, stored) in self.replica.take_visibility_changes() {
             seen.extend(self.feed.toggled(NOW, &key, &stored, &self.replica, &names));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
@@ -130,7 +130,7 @@ fn a_hidden_value_added_and_removed_in_one_commit_is_not_mirrored() {
     let key: Key = "k".parse().unwrap();
     let [mut ours, mut absent, mut other] = [1, 2, 3].map(Watched::new);
     let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };
-    absent.replica.stage_local(&[Op::Lend { term: Term::Life, op: Box::new(set) }], NOW).unwrap();
+    absent.replica.stage_local(&[Op::Leased { term: Term::Ephemeral, op: Box::new(set) }], NOW).unwrap();
     other.replica.stage_local(&[Op::Increment { key: key.clone(), by: 1 }], NOW).unwrap();
     for writer in [&other, &absent] {
         ours.replica.stage_remote((*writer.replica.staged()[0]).clone(), NOW);
@@ -164,7 +164,7 @@ fn op() -> impl Strategy<Value = Op> {
         let fields = [key.field("f").unwrap(), key.field("g").unwrap()];
         prop_oneof![2 => Just(key), 1 => prop::sample::select(fields.to_vec())]
     });
-    let term = prop::option::of(prop_oneof![Just(Term::Life), Just(Term::Ms(5_000))]);
+    let term = prop::option::of(prop_oneof![Just(Term::Ephemeral), Just(Term::Ms(5_000))]);
     let bare = (key, 0_u8..9, 0_u8..4).prop_map(|(key, which, n)| {
         let value = CellValue::new(vec![b'a' + n]).unwrap();
         match which {
@@ -179,7 +179,7 @@ fn op() -> impl Strategy<Value = Op> {
     });
     (bare, term).prop_map(|(op, term)| match (&op, term) {
         (Op::Set { .. } | Op::Add { .. } | Op::Enable { .. }, Some(term)) => {
-            Op::Lend { term, op: Box::new(op) }
+            Op::Leased { term, op: Box::new(op) }
         }
         _ => op,
     })
@@ -226,12 +226,12 @@ proptest! {
                     daemons[to].assert_mirrors(changes)?;
                     let (promise, slice) = {
                         let replica = &daemons[from].replica;
-                        (replica.promised(), replica.slice_after(None, SLICE_CELLS_MAX * 1_024))
+                        (replica.transfer_context(), replica.slice_after(None, SLICE_CELLS_MAX * 1_024))
                     };
                     let replica = &mut daemons[to].replica;
-                    let mut changes = replica.promise(promise);
+                    let mut changes = replica.begin_transfer(promise);
                     changes.extend(replica.join(&slice));
-                    replica.cover();
+                    replica.complete_transfer();
                     daemons[to].assert_mirrors(changes)?;
                 }
                 Step::Join(..) => {}

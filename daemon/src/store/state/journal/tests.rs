@@ -89,7 +89,7 @@ fn a_flipped_bit_costs_only_the_rows_of_its_block() {
 proptest! {
     #[test]
     fn no_bytes_make_the_reader_panic(earlier: u8, first in prop_oneof![0..9_u64, u64::MAX - 9..], noise: Vec<u8>) {
-        let batch = Batch { id: ID, earlier: earlier.into(), first, rows: vec![Row::Covered; 3].into() };
+        let batch = Batch { id: ID, earlier: earlier.into(), first, rows: vec![Row::TransferCompleted; 3].into() };
         let bytes = [&batch.to_block()[..], &ID.to_le_bytes(), &noise].concat();
         for len in 0..=bytes.len() {
             Content::parse(&bytes[..len], &[ID]);

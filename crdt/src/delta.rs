@@ -3,25 +3,25 @@
 //! The digest of the state is the sum of one term per live dot, run, floor and doomed dot. A change adds and
 //! subtracts terms, so its cost does not depend on how large the state is.
 
-use crate::compact_dot::{Mark, Writer, Writers};
+use crate::compact_dot::{CompactDot, Writer, Writers};
 use crate::lease::LeaseChange;
 use crate::{Dot, Run};
 use chinwag_base::{Digest, Key, ReplicaId};
 
 /// The bytes hashed for a term. Every variable part is preceded by its length, so no two items have the same bytes.
-pub(crate) struct Item(Vec<u8>);
+pub(crate) struct TermBuilder(Vec<u8>);
 
 /// Initial capacity: enough for a key and a value of usual length without reallocation.
 const ITEM_BYTES: usize = 320;
 
-impl Item {
+impl TermBuilder {
     /// An empty item. `domain` separates different kinds of items.
     pub(crate) fn new(domain: &'static str) -> Self {
-        Item(Digest::begin(domain, ITEM_BYTES))
+        TermBuilder(Digest::begin(domain, ITEM_BYTES))
     }
 
     pub(crate) fn of_key(domain: &'static str, key: &Key) -> Self {
-        Item::new(domain).bytes(key.as_str().as_bytes())
+        TermBuilder::new(domain).bytes(key.as_str().as_bytes())
     }
 
     pub(crate) fn bytes(mut self, bytes: &[u8]) -> Self {
@@ -54,7 +54,7 @@ impl Item {
 }
 
 /// The effect of one change on the digest and the size of its key's cell.
-pub(crate) struct Account<'a> {
+pub(crate) struct CellDelta<'a> {
     pub(crate) key: &'a Key,
     /// The cell's digest before; `None` if the digest isn't needed.
     before: Option<Digest>,
@@ -70,15 +70,15 @@ pub(crate) struct Account<'a> {
     pub(crate) leases: Vec<LeaseChange>,
 }
 
-impl<'a> Account<'a> {
+impl<'a> CellDelta<'a> {
     /// For a cell with this digest.
     pub(crate) fn new(key: &'a Key, before: Digest, writers: &'a mut Writers) -> Self {
-        Account { before: Some(before), writers: Some(writers), ..Account::of_copy(key) }
+        CellDelta { before: Some(before), writers: Some(writers), ..CellDelta::of_copy(key) }
     }
 
     /// For a temporary copy whose digest isn't needed: no terms are computed.
     pub(crate) fn of_copy(key: &'a Key) -> Self {
-        Account {
+        CellDelta {
             key,
             before: None,
             writers: None,
@@ -97,8 +97,8 @@ impl<'a> Account<'a> {
         }
     }
 
-    pub(crate) fn mark(&mut self, dot: Dot) -> Mark {
-        Mark::new(self.writer(dot.replica), dot.counter)
+    pub(crate) fn compact(&mut self, dot: Dot) -> CompactDot {
+        CompactDot::new(self.writer(dot.replica), dot.counter)
     }
 
     pub(crate) fn add(&mut self, term: impl FnOnce(&Key) -> Digest, bytes: usize) {
