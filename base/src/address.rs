@@ -39,7 +39,7 @@ impl Address {
         Address { transport, socket }
     }
 
-    /// The kind of network that it belongs to.
+    /// The kind of network of the IP address.
     pub fn network(&self) -> Network {
         Network::of(self.socket.ip())
     }
@@ -85,7 +85,7 @@ pub enum Network {
     LinkLocal,
     /// This machine alone.
     Loopback,
-    /// No connection leads there: unspecified, multicast and broadcast addresses, and IPv6 link-local ones, which need an
+    /// Can't be dialled: unspecified, multicast and broadcast addresses, and IPv6 link-local ones, which need an
     /// interface that an [`Address`] does not have.
     Unusable,
 }
@@ -121,8 +121,7 @@ impl Network {
         }
     }
 
-    /// Whether its machines are close to each other, or behind one tunnel, so that a refused or reset TCP connection
-    /// is seen at once.
+    /// Whether the network is private or local, so that a refused or reset TCP connection is detected at once.
     pub const fn is_near(self) -> bool {
         !matches!(self, Network::Public | Network::Public6)
     }
@@ -169,17 +168,18 @@ pub fn sort(addresses: &mut [Address], own: &[Address]) {
     });
 }
 
-/// Shortens a sorted list to [`ADDRESSES_MAX`], and keeps its order. It drops the last addresses whose IP address has not worked.
+/// Shortens a sorted list to [`ADDRESSES_MAX`], and keeps its order. It drops the last addresses whose IP address has
+/// not worked.
 pub fn cut(addresses: &mut Vec<Address>, has_worked: impl Fn(IpAddr) -> bool) {
     let has_worked = |address: &Address| has_worked(address.socket.ip());
-    let mut room =
+    let mut free =
         ADDRESSES_MAX.saturating_sub(addresses.iter().filter(|address| has_worked(address)).count());
     addresses.retain(|address| {
         if has_worked(address) {
             return true;
         }
-        let fits = room > 0;
-        room = room.saturating_sub(1);
+        let fits = free > 0;
+        free = free.saturating_sub(1);
         fits
     });
     addresses.truncate(ADDRESSES_MAX);
@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_keeps_the_addresses_that_have_worked() {
+    fn truncation_keeps_the_addresses_that_have_worked() {
         let all: Vec<Address> = (1..=30).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().unwrap()).collect();
         let kept = |has_worked: &dyn Fn(IpAddr) -> bool| {
             let mut addresses = all.clone();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_address_that_a_laptop_has() {
+    fn addresses_are_classified_by_network() {
         for (ip, network) in [
             ("203.0.113.5", Network::Public),
             ("192.168.1.20", Network::Private),
@@ -320,11 +320,11 @@ mod tests {
     }
 
     #[test]
-    fn the_address_that_leads_there_comes_first() {
+    fn sort_puts_the_most_reachable_address_first() {
         for (own, theirs) in [
             // A neighbour in the Wi-Fi, both with Docker; sorted as the kernel lists them.
             ("127.0.0.1 192.168.1.7 172.17.0.1", "192.168.1.20 2001:db8::1 172.17.0.1 127.0.0.1"),
-            // The same from another network: by the VPN that both are in.
+            // A peer on another network is reached by the VPN that both are in.
             ("127.0.0.1 10.0.0.7 100.64.3.4", "100.99.1.2 192.168.1.20 2001:db8::1 172.17.0.1 127.0.0.1"),
             // A server, seen from anywhere and from its own rack.
             ("192.168.1.7", "203.0.113.5 10.1.2.3 172.18.0.1 127.0.0.1"),

@@ -1,4 +1,4 @@
-//! The names of blobs.
+//! Content hashes, which identify blobs.
 
 use crate::hex::{self, HexError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

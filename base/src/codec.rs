@@ -35,11 +35,11 @@ pub enum DecodeError {
 /// Only for a type whose own `Serialize` fails; ours do not.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     /// Initial capacity: most frames and rows fit without reallocation.
-    const ROOM_BYTES: usize = 256;
-    let mut bytes = Vec::with_capacity(ROOM_BYTES);
+    const INITIAL_CAPACITY: usize = 256;
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard())
         .expect("a value encodes, because none of our types refuses to");
-    bytes.shrink_to(ROOM_BYTES);
+    bytes.shrink_to(INITIAL_CAPACITY);
     bytes
 }
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_not_believed() {
+    fn false_lengths_and_trailing_bytes_are_refused() {
         // A length of 2^63 without any bytes.
         let claim = [&[253u8][..], &(1u64 << 63).to_le_bytes()].concat();
         assert!(matches!(decode::<1_024, Vec<u8>>(&claim), Err(DecodeError::Malformed(_))));
@@ -164,8 +164,8 @@ mod tests {
 
     impl<'de> serde::Deserialize<'de> for Hint {
         fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            struct Asks;
-            impl<'de> serde::de::Visitor<'de> for Asks {
+            struct HintVisitor;
+            impl<'de> serde::de::Visitor<'de> for HintVisitor {
                 type Value = Hint;
                 fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                     f.write_str("a list")
@@ -174,7 +174,7 @@ mod tests {
                     Ok(Hint(seq.size_hint()))
                 }
             }
-            deserializer.deserialize_seq(Asks)
+            deserializer.deserialize_seq(HintVisitor)
         }
     }
 
@@ -182,8 +182,8 @@ mod tests {
     #[test]
     fn the_encoded_length_of_a_list_is_no_size_hint() {
         let claim = encode(&1_000_000_u32);
-        let told = bincode::serde::decode_from_slice::<Hint, _>(&claim, bincode::config::standard());
-        assert_eq!(told.unwrap().0, Hint(Some(1_000_000)), "bincode tells");
+        let hint = bincode::serde::decode_from_slice::<Hint, _>(&claim, bincode::config::standard());
+        assert_eq!(hint.unwrap().0, Hint(Some(1_000_000)), "bincode passes the length on");
         assert_eq!(decode::<64, Hint>(&claim), Ok(Hint(None)));
         // At any depth: in an option, in a tuple, in a variant.
         let deep = encode(&(7_u8, Some(Ok::<u32, u8>(1_000_000))));

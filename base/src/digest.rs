@@ -19,21 +19,21 @@ impl Digest {
 
     /// The digest of one item. `domain` separates different kinds of items.
     pub fn of(domain: &'static str, item: &[u8]) -> Self {
-        let mut bytes = Self::begin(domain, item.len());
+        let mut bytes = Self::prefix(domain, item.len());
         bytes.extend_from_slice(item);
-        Self::of_begun(&bytes)
+        Self::of_prefixed(&bytes)
     }
 
-    /// The prefix for an item of this domain, with capacity for `room` more bytes: for [`Digest::of_begun`].
-    pub fn begin(domain: &'static str, room: usize) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(8 + domain.len() + room);
+    /// The prefix for an item of this domain, with space for `capacity` more bytes: for [`Digest::of_prefixed`].
+    pub fn prefix(domain: &'static str, capacity: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(8 + domain.len() + capacity);
         bytes.extend_from_slice(&(domain.len() as u64).to_le_bytes());
         bytes.extend_from_slice(domain.as_bytes());
         bytes
     }
 
-    /// The digest of an item appended to the prefix from [`Digest::begin`]. A single buffer is hashed faster.
-    pub fn of_begun(bytes: &[u8]) -> Self {
+    /// The digest of an item appended to the prefix from [`Digest::prefix`]. A single buffer is hashed faster.
+    pub fn of_prefixed(bytes: &[u8]) -> Self {
         let hash = blake3::hash(bytes);
         let (first, _) = hash.as_bytes().split_first_chunk().expect("16 bytes, because a hash has 32");
         Digest(u128::from_le_bytes(*first))
@@ -118,9 +118,9 @@ mod tests {
         assert_eq!(a + b, b + a);
         assert_eq!(a + b - a, b);
         assert_ne!(a + a, Digest::EMPTY);
-        let mut bytes = Digest::begin("t", 1);
+        let mut bytes = Digest::prefix("t", 1);
         bytes.push(b'a');
-        assert_eq!(Digest::of_begun(&bytes), a);
+        assert_eq!(Digest::of_prefixed(&bytes), a);
         assert_eq!(a.to_string(), "16d9bb1a50a24cef0dc5a70fafebbca5");
         assert_eq!(a.to_string().parse(), Ok(a));
         assert_ne!(Digest::of("t", b"a"), Digest::of("u", b"a"));

@@ -42,7 +42,7 @@ pub(crate) fn serialize<S: Serializer>(
     if s.is_human_readable() { s.collect_str(text) } else { plain.serialize(s) }
 }
 
-/// Reads what [`serialize`] writes.
+/// The inverse of [`serialize`].
 pub(crate) fn deserialize<'de, D, T, P>(d: D, of: impl FnOnce(P) -> T) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

@@ -177,8 +177,9 @@ impl Keypair {
         NodeId(self.0.verifying_key().to_bytes())
     }
 
-    /// A secret that only this node and `peer` can compute: X25519 of their keys (RFC 7748, section 6.1), to be hashed before use.
-    /// One key may serve this and signatures (Thormarker, IACR ePrint 2021/509). `None` if `peer` is no key, or one of small order.
+    /// A secret that only this node and `peer` can compute: X25519 of their keys (RFC 7748, section 6.1), to be hashed
+    /// before use. One key may serve this and signatures (Thormarker, IACR ePrint 2021/509). `None` if `peer` is no
+    /// key, or one of small order.
     pub fn shared_secret(&self, peer: &NodeId) -> Option<[u8; 32]> {
         let key = VerifyingKey::from_bytes(&peer.0).ok().filter(|key| !key.is_weak())?;
         Some(key.to_montgomery().mul_clamped(self.0.to_scalar_bytes()).to_bytes())
@@ -196,7 +197,7 @@ impl fmt::Debug for Keypair {
     }
 }
 
-/// One process life of a node. Each process start durably stores a higher one before its first write.
+/// One run of a node's process. Each process start durably stores a higher one before its first write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Generation(u64);
@@ -251,7 +252,7 @@ impl Incarnation {
         self.0
     }
 
-    /// The one above.
+    /// The next incarnation.
     pub const fn next(self) -> Self {
         Incarnation(self.0.saturating_add(1))
     }
@@ -268,7 +269,7 @@ impl fmt::Display for Incarnation {
 pub struct ReplicaId {
     /// The node.
     pub node: NodeId,
-    /// Its process life.
+    /// The run of its process.
     pub generation: Generation,
 }
 
@@ -355,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_own_key_verifies() {
+    fn a_signature_verifies_only_under_its_key() {
         let (a, b) = (Keypair::from_secret([1; 32]), Keypair::from_secret([2; 32]));
         let signature = a.sign(b"hello");
         assert!(a.id().verify(b"hello", &signature));

@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beneath_a_key_follows_it_directly() {
+    fn fields_sort_directly_after_their_key() {
         let root: Key = "app/user".parse().unwrap();
         let name = root.field("name").unwrap();
         let city = root.field("address").unwrap().field("city").unwrap();
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_encoded_as_its_bytes_and_a_lying_length_is_refused() {
+    fn a_value_is_encoded_as_its_bytes_and_a_false_length_is_refused() {
         for len in [0, 1, 250, 251, 5_000, VALUE_BYTES_MAX] {
             let value = Value::new(vec![7; len]).unwrap();
             let bytes = codec::encode(&value);

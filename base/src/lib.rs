@@ -43,7 +43,8 @@ pub use time::{Moment, Uptime, UptimeClock, WallTime};
 pub enum Lane {
     /// Small frames of the failure detector. For a slow peer, only the newest frame of each kind is kept.
     Probe,
-    /// News and entries. A bounded queue that drops its oldest frame; clocks reveal the gap, and anti-entropy fills it.
+    /// Membership updates and entries. A bounded queue that drops its oldest frame; clocks reveal the gap, and
+    /// anti-entropy fills it.
     Gossip,
     /// Requests and replies: view exchange, reconciliation, anti-entropy. Flow-controlled, bounded, never dropped
     /// silently.
@@ -69,9 +70,9 @@ impl Lane {
 /// The driver calls [`Core::handle`], then [`Core::poll_output`] until it returns `None`, and sleeps until
 /// [`Core::next_deadline`] or the next input.
 pub trait Core {
-    /// Everything that can reach the protocol.
+    /// The events that the driver passes in.
     type Input;
-    /// Everything that the driver does for it.
+    /// The actions that the driver carries out.
     type Output;
     /// The input of an expired deadline.
     const TICK: Self::Input;

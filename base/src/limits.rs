@@ -3,7 +3,7 @@
 //! Everything that a peer can grow (a queue, map, frame or retry) has its limit here, so that the cost of a malicious
 //! peer can be added up.
 
-/// A probe frame carries a ping or an ack with piggybacked news and must fit one Ethernet packet after framing.
+/// A probe frame carries a ping or an ack with piggybacked updates and must fit one Ethernet packet after framing.
 pub const PROBE_FRAME_BYTES_MAX: usize = 1_200;
 /// A gossip frame carries pushed deltas: one value of the largest size with its key and the dots that it removes.
 pub const GOSSIP_FRAME_BYTES_MAX: usize = 128 * 1024;
@@ -62,16 +62,16 @@ pub const CLOCK_GAPS_MAX: usize = 4_096;
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
 /// Gaps stored of one peer's clock in addition to those in our own.
 pub const PEER_CLOCK_GAPS_MAX: usize = 16_384;
-/// Process lives in a replica's clock: about 100 MiB. Each life that wrote stays in every clock for ever (`crdt::clock`
-/// explains why). Beyond the limit only present members' lives are added, which their signed records prove.
+/// Generations in a replica's clock: about 100 MiB. Each generation that wrote stays in every clock for ever (`crdt::clock`
+/// explains why). Beyond the limit only present members' generations are added, which their signed records prove.
 pub const GENERATIONS_MAX: usize = 1024 * 1024;
-/// Process lives of one node that may write immediately. A later one must run for a minute first, so that a crash loop
+/// Generations of one node that may write immediately. A later one must run for a minute first, so that a crash loop
 /// doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
 pub const UNTHROTTLED_GENERATIONS_MAX: usize = 16_384;
-/// One piece of the promise that opens a transfer of whole cells. It fits a bulk frame beside the largest sketch.
+/// One piece of the context of a state transfer. It fits a bulk frame beside the largest sketch.
 pub const TRANSFER_CONTEXT_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
-/// The clock of a promise, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`] process lives of 64
-/// bytes each, and as much again for gaps.
+/// The clock of a transfer context, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`]
+/// generations of 64 bytes each, and as much again for gaps.
 pub const TRANSFER_CLOCK_BYTES_MAX: usize = 2 * 64 * GENERATIONS_MAX;
 /// Size of a row in the store. The largest is a clock of [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each on disk, while the
 /// compact form on the wire fits a bulk frame.
@@ -81,7 +81,7 @@ pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;
 /// Size of one commit in the journal. A larger one goes to the database directly: writing it twice would cost more than
 /// the second fsync.
 pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
-/// Removed dots stored because the removed writes haven't arrived. An entry that would exceed the limit waits until
+/// Pending removals: dots stored because the removed writes haven't arrived. An entry that would exceed the limit waits until
 /// they have. Larger than the largest entry, so that a single entry always fits.
 pub const PENDING_REMOVALS_MAX: usize = 65_536;
 /// Bytes of deleted values saved in the data directory, in all: twice the size of the replicated state.
@@ -90,7 +90,7 @@ pub const REPLACED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 pub const SNAPSHOTS_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// Bytes on the disk that a snapshot leaves free, for the store and for everything else.
 pub const SNAPSHOT_FREE_BYTES_MIN: u64 = 1024 * 1024 * 1024;
-/// How long saved values are kept: longer than a holiday.
+/// Retention of saved values: longer than a holiday.
 pub const REPLACED_KEPT_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// A received timestamp that is further ahead of local time is kept but flagged, and doesn't advance the local clock.
 pub const CLOCK_AHEAD_MS_MAX: u64 = 500;
@@ -100,16 +100,16 @@ pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
 pub const TRACED_WRITES_MAX: usize = 4_096;
 /// Concurrent traces; each waits up to two seconds for the members' answers.
 pub const TRACES_OPEN_MAX: usize = 16;
-/// How long a `--wait` without a timeout lasts at most. Longer than the detection of a silent member on a local network.
+/// Default timeout of a `--wait`. Longer than the detection of a silent member on a local network.
 pub const WAIT_DEFAULT_MS: u64 = 10_000;
-/// How long a `--wait` that the online members can't meet still collects their confirmations: a round trip and an fsync on a slow
-/// link, and short enough to feel immediate.
+/// Time for which a `--wait` that the online members can't meet still collects their confirmations: a round trip and an fsync
+/// on a slow link, and short enough to feel immediate.
 pub const WAIT_UNREACHABLE_MS: u64 = 1_000;
-/// How long a difference with a connected peer may make no progress before it is a health problem. Several time-outs and retries
-/// of an exchange fit into it.
+/// Time without progress after which a difference with a connected peer is a health problem. Several timeouts
+/// and retries of an exchange fit into it.
 pub const SYNC_STUCK_MS: u64 = 60_000;
-/// Minimum time between two writes of the members' acknowledged clocks. After a crash, the writes of this time may be counted as
-/// being only on this machine.
+/// Minimum time between two writes of the members' acknowledged clocks. After a crash, the writes of this time may be
+/// counted as being only on this machine.
 pub const ACKNOWLEDGED_STORE_MS: u64 = 10_000;
 /// Clients with an open `--wait`. Each costs a row and a scan per acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
@@ -118,18 +118,18 @@ pub const WAITS_MAX: usize = 4_096;
 pub const MEMBERS_MAX: usize = 10_000;
 /// Appointments between the root and an admin: each grant carries those of its signers.
 pub const RANK_MAX: usize = 8;
-/// How far ahead of a writer's known writes another member may claim to have seen one: 2^31. A returning member is never that
-/// far behind, and a writer that has to skip counters has room for four billion such claims.
+/// Maximum distance between a writer's known counter and one that another member claims to have seen: 2^31. A returning
+/// member is never that far behind, and a writer that has to skip counters survives four billion such claims.
 pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
 /// Evictions, and grants that replace those of an evicted admin: one for each member, and as many evictions.
 pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
-/// Leaves in the roll. Invites are refused at half as many, so the leave of every member still fits.
+/// Leaves in the access list. Invites are refused at half as many, so the leave of every member still fits.
 pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
 /// Records of former members, which are kept for their names and in case a grant admits them again.
 pub const FORMER_MEMBERS_MAX: usize = ACCESS_CHANGES_MAX + LEAVES_MAX;
-/// The members file, with the largest records and notices that the bounds above admit: each has less than 4 KiB.
+/// The members file, with the largest records and access changes that the bounds above admit: each has less than 4 KiB.
 pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 4_096;
-/// Notices of the roll in one frame. Each takes up to nine signatures to check, and the driver checks them.
+/// Changes of the access list in one frame. Each takes up to nine signatures to check, and the driver checks them.
 pub const ACCESS_CHANGES_PER_FRAME_MAX: usize = 64;
 /// Verified records shared by the nodes of one process, so that each is checked and stored once: per member the latest
 /// and the three before, which some nodes may still have.
@@ -146,13 +146,13 @@ pub const ADDRESSES_MAX: usize = 16;
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence per member: the rounds before a verdict, and what followed.
 pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
-/// Reach calls (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
+/// Reach requests (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
 pub const REACH_REQUESTS_MAX: usize = 16;
-/// Reach calls of one caller that a member processes at a time.
+/// Reach requests of one peer that a member processes at a time.
 pub const REACH_REQUESTS_PER_PEER_MAX: usize = 2;
-/// Reach calls remembered for some seconds, to recognise duplicates.
+/// Reach requests remembered for some seconds, to recognise duplicates.
 pub const REACH_REQUESTS_SEEN_MAX: usize = 256;
-/// Members listed as unheard in one report. It also contains the number of further ones.
+/// Silent members listed in one reach report. It also contains the number of further ones.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.
 pub const HOOK_QUEUE_MAX: usize = 256;
@@ -167,11 +167,11 @@ pub const TAG_BYTES_MAX: usize = 64;
 /// Maximum increase of a member's incarnation in one update; larger steps are refused, so that no peer can exhaust the
 /// range.
 pub const INCARNATION_STEP_MAX: u64 = 1 << 16;
-/// Updates in one frame of news or view exchange; the frame size limits it further.
+/// Updates in one frame of gossip or view exchange; the frame size limits it further.
 pub const UPDATES_PER_FRAME_MAX: usize = 1_024;
 /// Concurrent investigations of one node.
 pub const INVESTIGATIONS_MAX: usize = 64;
-/// Concurrent probes of one node for the investigations of others.
+/// Concurrent indirect probes that a node runs for other members.
 pub const INDIRECT_PROBES_MAX: usize = 256;
 /// Concurrent dials of one node.
 pub const DIALS_MAX: usize = 8;
@@ -182,7 +182,7 @@ pub const ADMISSION_BYTES_MAX: usize = 64 * 1024;
 pub const ADMISSION_MS_MAX: u64 = 5_000;
 /// Connections in the admission exchange at the same time.
 pub const ADMISSIONS_MAX: usize = 32;
-/// How long a refused connection stays open, so that the refusal arrives.
+/// Time for which a refused connection stays open, so that the refusal arrives.
 pub const ADMISSION_LINGER_MS: u64 = 1_000;
 /// Established connections in total; further members are reached through others.
 pub const CONNECTIONS_MAX: usize = 512;
@@ -194,7 +194,8 @@ pub const CONNECTIONS_PER_PEER_MAX: usize = 5;
 pub const CIRCUITS_MAX: usize = 256;
 /// Circuits that each end may open on one QUIC connection, so that one member can't take all of a relay.
 pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
-/// The same on TCP. Fewer, because each substream that Yamux allows lets a stranger fill 256 KiB before admission.
+/// Circuits that each end may open on one TCP connection. Fewer, because each substream that Yamux allows lets an
+/// unauthenticated peer fill 256 KiB before admission.
 pub const CIRCUITS_PER_TCP_MAX: usize = 8;
 /// Gossip frames queued for a slow peer; the oldest is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;
@@ -210,10 +211,10 @@ pub const BULK_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const INBOX_FRAMES_MAX: usize = 64;
 /// Bytes of a peer's frames that wait, without probes. Another one is read below it, so it holds the largest frame.
 pub const INBOX_PEER_BYTES_MAX: usize = 1024 * 1024;
-/// The same for all peers together.
+/// Bytes of all peers' frames that wait for the driver.
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Share of the driver's time for answering one peer's requests for entries and cells. A newcomer needs about ten times as long to
-/// store an answer as we need to build it, so it hardly waits.
+/// Share of the driver's time for answering one peer's requests for entries and cells. A newcomer needs about ten times
+/// as long to store an answer as we need to build it, so it hardly waits.
 pub const ANSWER_PERCENT_MAX: u32 = 10;
 /// Time for such answers that a peer may use at once: enough for more than 160,000 cells.
 pub const ANSWER_BURST_MS_MAX: u64 = 250;
@@ -224,7 +225,7 @@ pub const BAD_FRAMES_MAX: u32 = 8;
 pub const INVITES_MAX: usize = 1_024;
 /// Uses of one invite.
 pub const INVITE_USES_MAX: u32 = 1_024;
-/// The longest life of an invite, in seconds: 30 days. A token is a key for any machine that reads it.
+/// Maximum ttl of an invite, in seconds: 30 days. A token is a key for any machine that reads it.
 pub const INVITE_TTL_S_MAX: u64 = 30 * 24 * 3_600;
 
 /// Bytes of one HTTP request's body: a batch of operations with its values, in JSON.
@@ -235,9 +236,9 @@ pub const API_QUEUE_MAX: usize = 1_024;
 pub const API_CONNECTIONS_MAX: usize = 512;
 /// Connections above [`API_CONNECTIONS_MAX`] that are answered "busy" at a time. Further ones are closed without an answer.
 pub const API_BUSY_REPLIES_MAX: usize = 64;
-/// How long a client of the API may take to send a request's header, or the next part of its body.
+/// Timeout for receiving the header of an API request, or the next part of its body.
 pub const API_RECEIVE_MS_MAX: u64 = 30_000;
-/// How long a client of the API may read nothing while an answer or a stream waits for it. Then its connection is closed.
+/// Timeout after which the API closes a connection whose client doesn't read its reply or stream.
 pub const API_UNREAD_MS_MAX: u64 = 120_000;
 /// Bytes that one connection to the API buffers in each direction: a request's header, and an answer in small parts.
 pub const API_BUFFER_BYTES_MAX: usize = 128 * 1024;
@@ -245,8 +246,8 @@ pub const API_BUFFER_BYTES_MAX: usize = 128 * 1024;
 pub const API_REQUESTS_BYTES_MAX: usize = 8 * API_BODY_BYTES_MAX;
 /// Bytes of all answers that clients have not read yet: two of the largest, a set of 10,000 elements of 4 KiB in base64.
 pub const API_ANSWERS_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// An answer of at most this size needs no room in [`API_ANSWERS_BYTES_MAX`], so that a daemon whose large answers stay
-/// unread still says how it is. With every connection taken such answers are 32 MiB.
+/// An answer of at most this size doesn't count against [`API_ANSWERS_BYTES_MAX`], so that a daemon whose large answers stay
+/// unread still reports its status. With every connection taken such answers are 32 MiB.
 pub const API_SMALL_ANSWER_BYTES: usize = 64 * 1024;
 /// Changes that a daemon keeps for its watchers, slow ones and those that come back: minutes of a busy overlay, hours of a
 /// quiet one. A watcher that is further behind starts over.
@@ -255,14 +256,15 @@ pub const WATCH_KEPT_MAX: usize = 4_096;
 pub const WATCH_KEPT_BYTES_MAX: usize = 4 * COMMIT_BYTES_MAX;
 /// Bytes of replaced values that one change lists. A deleted set may have had 40 MiB of elements.
 pub const CHANGE_OLD_VALUES_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
-/// Events that a daemon keeps while a client reads them. A reader that is further behind gets the number of those that it missed.
+/// Events that a daemon keeps while a client reads them. A reader that is further behind gets the number of those that
+/// it missed.
 pub const EVENTS_KEPT_MAX: usize = 2_048;
 /// Bytes of those events, encoded.
 pub const EVENTS_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of past events from `info` up that a daemon keeps for `chinwag logs`, encoded: about 10,000 events, which are months
 /// of a quiet overlay or an hour under load. Their file has twice as many at most.
 pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The same for `debug` events, in memory only: about 1,000, enough to look at an incident right after it.
+/// Bytes of past `debug` events that a daemon keeps, in memory only: about 1,000, enough to look at an incident right after it.
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
 /// Lines about the replicated state that the default log has within any second: about what a person can follow.
 pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
@@ -281,9 +283,9 @@ pub const COMMIT_STUCK_MS: u64 = 10_000;
 pub const COMPACTION_STUCK_MS: u64 = 600_000;
 /// The tasks that own the node and the network take a turn every second; after this time without one they hang.
 pub const TASK_STUCK_MS: u64 = 10_000;
-/// How long a disk may take to say how much space is free.
+/// Timeout of a query for free disk space.
 pub const DISK_QUERY_STUCK_MS: u64 = 10_000;
-/// An idle daemon whose health is asked for writes a row of its own to see that the disk takes it, at most this often.
+/// An idle daemon that receives health checks tests its disk with a write at most this often.
 pub const DISK_PROBE_MS: u64 = 10_000;
 /// Free disk space below which a daemon is not healthy: one value of the largest size with the pages on the way to it.
 pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
@@ -291,9 +293,9 @@ pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// Restarts of one daemon above a generation that its peers remember. Peers may remember different ones; a daemon that needs
-/// more is competing with a running copy of its home.
+/// more is competing with a running copy of its data directory.
 pub const GENERATION_RAISES_MAX: usize = 3;
-/// Stored arrival times of leases. A process life needs a few hundred at most. Leases without one count their ttl from the
+/// Stored arrival times of leases. A generation needs a few hundred at most. Leases without one count their ttl from the
 /// start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;
 
@@ -306,8 +308,8 @@ pub const RECORD_TTL_MS_MAX: u64 = 48 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
 /// laptop that is found in a drawer; a member that is off for ever must not fill the owners' memory.
 pub const TOMBSTONE_TTL_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
-/// Uptime for which a tombstone is kept after every member has been in sync. It covers a home that is restored from last
-/// month's backup.
+/// Uptime for which a tombstone is kept after every member has been in sync. It covers a data directory that is
+/// restored from last month's backup.
 pub const TOMBSTONE_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// Overhead of a record on its owner besides its value, rounded up: index row, key and id.
 pub const RECORD_OVERHEAD_BYTES: usize = 256;
@@ -371,13 +373,13 @@ pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 pub const CHUNKS_PER_PEER_MAX: usize = 2;
 /// Entries requested or waiting for the disk, beyond which no further chunk is requested.
 pub const PULL_ENTRIES_MAX: usize = 4_096;
-/// Whole cells in one slice of the state; as many as a chunk has entries.
+/// Cells in one slice of a state transfer; as many as a chunk has entries.
 pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
 /// Symbols in the sketch of all cells, which can decode about 2,400 differences. They fit one frame.
 pub const CELL_SYMBOLS_MAX: usize = 8_192;
 /// Recently changed cells whose former id is remembered: as many as may change during an exchange.
 pub const FORMER_CELL_IDS_MAX: usize = 4_096;
-/// Cells in one question.
+/// Cells in one request of a state transfer.
 pub const REQUESTED_CELLS_MAX: usize = 512;
 /// Size of one part of a clock in bytes; a larger clock is sent in several parts.
 pub const CLOCK_PART_BYTES_MAX: usize = 256 * 1024;
@@ -427,7 +429,7 @@ pub const GATEWAY_CONNECTIONS_PER_PEER_MAX: usize = 2;
 pub const GATEWAY_CONNECTIONS_PER_IP_MAX: usize = 8;
 /// Substreams per connection at the gateway: identify and ping in both directions, and a dozen requests.
 pub const GATEWAY_STREAMS_MAX: usize = 16;
-/// How long an idle client keeps its connection while others may be waiting.
+/// Idle timeout of a gateway connection, whose slot other clients may need.
 pub const GATEWAY_IDLE_MS_MAX: u64 = 60_000;
 /// Gets per client and minute that the daemon forwards to the overlay: each costs a quorum of members.
 pub const GATEWAY_PEER_FETCHES_PER_MINUTE_MAX: u32 = 60;

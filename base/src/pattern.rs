@@ -1,4 +1,4 @@
-//! Which keys: `*` is any run of characters, slashes too, and `?` is any one character.
+//! Glob patterns for keys: `*` is any run of characters, slashes too, and `?` is any one character.
 //!
 //! Nothing else is special, so that a key with brackets needs no escape. Matching takes at most pattern times key
 //! steps and no memory, whatever a client sends: on a mismatch it goes back to the last star only, because an
@@ -14,7 +14,7 @@ use std::str::FromStr;
 #[serde(into = "String", try_from = "String")]
 pub struct Pattern(String);
 
-/// A text that is no pattern.
+/// The pattern is too long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a pattern has at most {KEY_BYTES_MAX} bytes, this one has {len}")]
 pub struct PatternError {
@@ -33,7 +33,7 @@ impl Pattern {
         &self.0
     }
 
-    /// What every matching key starts with: a sorted map is scanned from there.
+    /// The literal prefix of all matching keys, where a scan of a sorted map starts.
     pub fn prefix(&self) -> &str {
         self.0.split(['*', '?']).next().unwrap_or_default()
     }
@@ -111,7 +111,7 @@ mod tests {
         pattern.parse::<Pattern>().unwrap().matches(key)
     }
 
-    /// The definition, word by word.
+    /// A naive reference implementation.
     fn defined(pattern: &[char], key: &[char]) -> bool {
         match (pattern.first(), key.first()) {
             (None, None) => true,
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn many_stars_do_not_explode() {
+    fn many_stars_do_not_take_exponential_time() {
         let pattern = "*a".repeat(256);
         assert!(!matches(&pattern, &"a".repeat(255)), "one a too few");
         assert!(!matches(&pattern, &format!("{}b", "a".repeat(511))));
@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn matching_is_what_is_defined(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
+        fn matching_agrees_with_the_reference(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
             let (p, k): (Vec<char>, Vec<char>) = (pattern.chars().collect(), key.chars().collect());
             prop_assert_eq!(matches(&pattern, &key), defined(&p, &k));
         }

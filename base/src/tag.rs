@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// The tag by which a member reports what is wrong with itself, such as `health=disk_full`. It is absent if nothing is.
+/// The tag by which a member reports its own health problems, such as `health=disk_full`. A healthy member has none.
 pub const HEALTH: &str = "health";
 
 /// A member's tags: names and values.

@@ -92,7 +92,7 @@ impl WallTime {
     }
 }
 
-/// How long a node has run, by its monotonic clock, summed over its processes. No wall clock affects it, and it never
+/// The running time of a node by its monotonic clock, summed over its processes. No wall clock affects it, and it never
 /// advances by more than the time that really passes, so it can decide what can't be undone. Not comparable between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -38,7 +38,7 @@ fn text() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn any_text_is_read_or_refused(text in text()) {
+    fn any_text_is_parsed_or_refused(text in text()) {
         printed::<Name>(&text);
         printed::<OverlayName>(&text);
         printed::<Key>(&text);
@@ -48,7 +48,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_value_or_refused(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8, 250..=255_u8], 0..250)) {
+    fn any_bytes_are_decoded_or_refused(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8, 250..=255_u8], 0..250)) {
         decoded::<Grant>(&bytes);
         decoded::<Key>(&bytes);
         decoded::<Value>(&bytes);

@@ -28,7 +28,7 @@ fn number() -> impl Strategy<Value = u64> {
 }
 
 #[test]
-fn what_identifies_is_written_alike() {
+fn ids_and_grants_encode_as_in_wincode() {
     let root = Keypair::from_secret([1; 32]);
     let ada = Keypair::from_secret([2; 32]);
     let overlay = OverlayId::of_root(&root.id());
@@ -53,7 +53,7 @@ type Track = (NodeId, u64, Vec<(u64, u64)>);
 
 proptest! {
     #[test]
-    fn numbers_and_texts_are_written_alike(
+    fn numbers_and_texts_encode_as_in_wincode(
         numbers in vec(number(), 0..300),
         signed: i64,
         small: (u8, u16, u32, i32, bool),
@@ -66,7 +66,7 @@ proptest! {
     }
 
     #[test]
-    fn maps_and_nested_lists_are_written_alike(
+    fn maps_and_nested_lists_encode_as_in_wincode(
         map in btree_map(".{0,9}", vec(number(), 0..5), 0..9),
         rows in vec((any::<[u8; 32]>(), number(), vec((number(), number()), 0..5)), 0..6),
     ) {
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn either_of_two_variants_is_written_alike(value in prop::result::maybe_ok(number(), ".{0,9}")) {
+    fn enums_encode_as_in_wincode(value in prop::result::maybe_ok(number(), ".{0,9}")) {
         #[derive(Serialize)]
         enum Ours {
             First(u64),
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn our_own_types_are_written_as_their_shapes(
+    fn newtypes_encode_as_their_content(
         id: [u8; 32], generation in number(), bytes in vec(any::<u8>(), 0..600), key in "[a-zß/]{1,40}",
     ) {
         let replica = ReplicaId { node: NodeId::from_bytes(id), generation: Generation::new(generation) };
@@ -102,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn addresses_are_written_alike(ip: std::net::IpAddr, port: u16, quic: bool) {
+    fn addresses_encode_as_in_wincode(ip: std::net::IpAddr, port: u16, quic: bool) {
         use chinwag_base::address::Transport;
         let socket = SocketAddr::new(ip, port);
         let (ours, theirs) = if quic { (Transport::Quic, Err(())) } else { (Transport::Tcp, Ok::<(), ()>(())) };

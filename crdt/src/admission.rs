@@ -2,12 +2,12 @@
 //!
 //! Bundles of entries are signed (`bundle`), so each entry is its author's own. But the author may be malicious. Entries that
 //! are provably invalid are refused for good. Everything else is bounded, so that no malicious writer makes the *metadata*
-//! grow without end: process lives and the gaps of a replica stay in every clock, and removed dots that haven't arrived stay
+//! grow without end: generations and the gaps of a replica stay in every clock, and removed dots that haven't arrived stay
 //! in memory. The bounds are chosen so that a refusal never prevents two correct replicas from converging:
 //!
-//! - Process lives are bounded in total and not per node: a malicious member could use up another node's share with
-//!   invented lives. Beyond the total, the life in a present member's signed record is still accepted, so that members
-//!   can go on writing.
+//! - Generations are bounded in total and not per node: a malicious member could use up another node's share with
+//!   invented generations. Beyond the total, the generation in a present member's signed record is still accepted, so
+//!   that members can keep writing.
 //! - Gaps are closed from below, and an entry next to covered ones opens no gap: fetched in ascending order, a writer's
 //!   entries are accepted regardless of its number of gaps.
 //! - A removal follows the writes that it removes. So among the missing entries there is always one that removes
@@ -26,8 +26,8 @@ use chinwag_base::limits::{
 use chinwag_base::{Key, ReplicaId};
 
 impl Replica {
-    /// Whether the clock has room for an uncovered dot, which may need a new process life or a new gap. Dots without
-    /// room needn't be requested.
+    /// Whether the clock's limits allow an uncovered dot, which may need a new generation or a new gap. Other dots
+    /// needn't be requested.
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
             && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
@@ -79,8 +79,8 @@ impl Replica {
         if gaps >= CLOCK_GAPS_MAX && !self.is_adjacent(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
     }
 
-    /// Whether no writer can have reached a counter, given what we have of it. Otherwise a malicious member could leave a writer
-    /// no dots to go on with.
+    /// Whether no writer can have reached a counter, given what we have of it. Otherwise a malicious member could leave
+    /// a writer no unused dots.
     fn is_too_far(&self, replica: ReplicaId, counter: u64) -> bool {
         counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
@@ -98,8 +98,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether a peer's promise, or a piece of it, is acceptable. `is_current` returns whether a replica is the latest
-    /// process life of a member. Only these are protected from counters that are too far ahead: other lives write no more,
+    /// Whether a peer's context, or a piece of it, is acceptable. `is_current` returns whether a replica is the latest
+    /// generation of a member. Only these are protected from counters that are too far ahead: other generations write no more,
     /// and entries can have raised their counters step by step, which a newcomer can't verify.
     ///
     /// # Errors
@@ -145,7 +145,7 @@ impl Replica {
     /// Whether a peer's slice is acceptable.
     ///
     /// # Errors
-    /// The violation, or lack of room. Nothing has changed.
+    /// The violation, or the memory limit. Nothing has changed.
     pub fn admit_slice(&self, slice: &Slice) -> Result<(), Refusal> {
         slice.check()?;
         let ours = self.clock().last(self.me());

@@ -20,7 +20,7 @@ pub struct Audit {
     pub cells: usize,
     /// Number of live keys.
     pub keys: usize,
-    /// Number of markers for dots that were removed before they arrived.
+    /// Number of pending removals: dots that were removed before they arrived.
     pub pending_removals: usize,
     /// Number of log entries.
     pub entries: usize,
@@ -34,19 +34,19 @@ pub struct Audit {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A cell doesn't match its digest.
-    #[error("the digest of {key} is not that of what it holds")]
+    #[error("the digest of {key} does not match its content")]
     Cell {
         /// Its key.
         key: Key,
     },
     /// The state digest doesn't match the cells and markers.
-    #[error("the digest of the state is not the sum of its cells' and notes'")]
+    #[error("the digest of the state does not match its cells and pending removals")]
     State,
     /// The sketch used to find differing cells doesn't match the cells.
-    #[error("the sketch of the cells is not theirs")]
+    #[error("the sketch does not match the cells")]
     Sketch,
     /// The clock digest doesn't match the clock.
-    #[error("the digest of the clock is not the clock's")]
+    #[error("the clock's digest does not match the clock")]
     Clock,
     /// A cell contains a dot that the clock doesn't cover, so that peers would send it again.
     #[error("{key} holds {dot}, which the clock does not cover")]
@@ -67,7 +67,7 @@ pub enum Fault {
         by: Dot,
     },
     /// A dot has arrived but is still marked as removed before its arrival.
-    #[error("{dot} of {key} has come, and is still expected as one that was removed before")]
+    #[error("{dot} of {key} has arrived, but its removal is still pending")]
     StalePendingRemoval {
         /// The key.
         key: Key,
@@ -141,7 +141,7 @@ impl Audit {
                 self.fault(Fault::StalePendingRemoval { key: key.clone(), dot });
             }
         }
-        // During a cell transfer, cells may contain more than the clock covers.
+        // During a state transfer, cells may contain more than the clock covers.
         if replica.session().is_some() || replica.is_unsettled() {
             return;
         }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Consecutive entries of one process life, from one commit, with their author's signature.
+/// Consecutive entries of one generation, from one commit, with their author's signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Fields")]
 pub struct Bundle {
@@ -30,7 +30,7 @@ struct Fields {
     signature: Signature,
 }
 
-/// The signature of what isn't signed yet. It is valid under no key.
+/// The placeholder signature of an unsigned bundle. It is valid under no key.
 pub const UNSIGNED: Signature = Signature::from_bytes([0; 64]);
 
 impl TryFrom<Fields> for Bundle {
@@ -40,7 +40,8 @@ impl TryFrom<Fields> for Bundle {
     }
 }
 
-/// An entry in a bundle without a signature, for a replica that is used without a [`Signer`]. It is never sent to other members.
+/// An entry in a bundle without a signature, for a replica that is used without a [`Signer`]. It is never sent to other
+/// members.
 impl From<Arc<Entry>> for Bundle {
     fn from(entry: Arc<Entry>) -> Self {
         Bundle { entries: vec![entry], signature: UNSIGNED }
@@ -57,7 +58,7 @@ impl Bundle {
     /// A bundle as received or read from disk. Its signature isn't checked: see [`Verifier`].
     ///
     /// # Errors
-    /// If the entries aren't consecutive writes of one process life, or too many.
+    /// If the entries aren't consecutive writes of one generation, or too many.
     pub fn new(entries: Vec<Arc<Entry>>, signature: Signature) -> Result<Self, &'static str> {
         if !entries.is_sorted_by(|one, next| follows(one, next)) {
             return Err("the entries of a bundle are not consecutive");
@@ -122,13 +123,13 @@ fn fits(entries: usize, weight: usize) -> bool {
 /// The domain of signed bundles.
 const DOMAIN: &str = "chinwag bundle 1";
 
-/// What an author signs. The domain distinguishes kinds of content.
+/// The bytes that an author signs. The domain distinguishes kinds of content.
 fn signed_bytes(domain: &str, content: &impl Serialize, overlay: OverlayId) -> Vec<u8> {
     let hash = blake3::hash(&codec::encode(content));
     [domain.as_bytes(), b"\0", overlay.as_bytes().as_slice(), hash.as_bytes()].concat()
 }
 
-/// Signs what this node writes.
+/// Signs this node's writes.
 #[derive(Debug, Clone)]
 pub struct Signer {
     keypair: Keypair,
@@ -155,7 +156,7 @@ impl Signer {
         self.keypair.sign(&signed_bytes(domain, content, self.overlay))
     }
 
-    /// Signs consecutive entries of one process life, in as few bundles as possible.
+    /// Signs consecutive entries of one generation, in as few bundles as possible.
     pub fn sign(&self, entries: &[Arc<Entry>]) -> Vec<Arc<Bundle>> {
         let mut groups: Vec<Vec<Arc<Entry>>> = Vec::new();
         let mut weight = 0;
@@ -308,7 +309,7 @@ mod tests {
 
     /// A valid bundle is remembered, and not the entries with any other signature.
     #[test]
-    fn a_remembered_bundle_vouches_for_no_other_signature() {
+    fn a_cached_bundle_is_not_valid_with_another_signature() {
         let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));
         assert!(verifier.verify(&bundle, HERE) && verifier.verify(&bundle, HERE));
         let other = Bundle::new(bundle.entries.clone(), Signature::from_bytes([7; 64])).unwrap();
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remembered_signature_vouches_for_no_other_author() {
+    fn a_cached_signature_is_not_valid_for_another_author() {
         let (verifier, signer) = (Verifier::default(), signer(1));
         let signature = signer.sign_content("test", &7);
         assert!(verifier.verify_content(signer.id(), ("test", &7), &signature, HERE));

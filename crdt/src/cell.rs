@@ -144,8 +144,8 @@ impl Cell {
         }
     }
 
-    /// Applies an entry: removes the dots that it names, then adds its content, unless its own dot is `is_removed`, which
-    /// means removed by an earlier applied entry. Counters have runs instead of dots and are never doomed.
+    /// Applies an entry: removes the dots that it names, then adds its content, unless an earlier applied entry has
+    /// removed its own dot (`is_removed`). Counters have runs instead of dots, so `is_removed` doesn't affect them.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {

@@ -8,9 +8,9 @@ use chinwag_base::{Key, Value};
 pub struct Change {
     /// The key.
     pub key: Key,
-    /// The write that caused it. `None` for removals found by comparing whole cells, which don't name their writer.
+    /// The write that caused it. `None` for removals found in a state transfer, which doesn't name their writer.
     pub dot: Option<Dot>,
-    /// When it was written, by the writer's clock. For whole cells known only for register values.
+    /// When it was written, by the writer's clock. In a state transfer known only for register values.
     pub hlc: Option<Hlc>,
     /// The change.
     pub what: ChangeKind,

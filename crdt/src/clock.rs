@@ -6,14 +6,14 @@
 //! number. Entries arrive out of order, so it would claim missing entries, which would then never be requested. Gaps
 //! are therefore explicit and close as the missing entries arrive.
 //!
-//! # Finished process lives
+//! # Finished generations
 //!
-//! A writer is one process life of a node, so a clock grows by an item of 24 bytes whenever a process starts and
+//! A writer is one generation of a node, so a clock grows by an item of 24 bytes whenever a process starts and
 //! writes. Items are never dropped, even if every member covers them: a member whose disk was rolled back, or that was
-//! away for long, may send writes of a process life without an item here. Because items are kept, that process life is
+//! away for long, may send writes of a generation without an item here. Because items are kept, that generation is
 //! certainly unknown, and its writes are accepted. Otherwise it could also be one that all members had covered and
 //! dropped, and accepting its writes would restore deleted values. No summary can distinguish the two cases: a highest
-//! finished generation, for example, would reject the writes of a process life that only the returning member has seen.
+//! finished generation, for example, would reject the writes of a generation that only the returning member has seen.
 //! Instead, old items are cheap: clocks share the items of a node where they are equal, and connected members exchange
 //! only changes.
 
@@ -41,11 +41,11 @@ pub struct Clock {
     nodes: Arc<Nodes>,
 }
 
-/// Nodes in ascending order, each with at least one process life. A vector, because clocks are often compared and
-/// copied as a whole, while new nodes and process lives are rare.
+/// Nodes in ascending order, each with at least one generation. A vector, because clocks are often compared and
+/// copied as a whole, while new nodes and generations are rare.
 type Nodes = Vec<(NodeId, Arc<Generations>)>;
 
-/// The process lives of a node that wrote, ascending, each with at least one covered dot (except between
+/// The generations of a node that wrote, ascending, each with at least one covered dot (except between
 /// [`Clock::reserve`] and [`Clock::drop_empty`]).
 type Generations = Vec<(Generation, Track)>;
 
@@ -57,7 +57,7 @@ fn generation_at(generations: &Generations, generation: Generation) -> Result<us
     generations.binary_search_by(|(other, _)| other.cmp(&generation))
 }
 
-/// The process lives of a node, empty if it is new.
+/// The generations of a node, empty if it is new.
 fn generations_mut(nodes: &mut Nodes, node: NodeId) -> &mut Generations {
     let at = node_at(nodes, node).unwrap_or_else(|at| {
         nodes.insert(at, (node, Arc::default()));
@@ -293,7 +293,7 @@ impl Clock {
         self.nodes.is_empty()
     }
 
-    /// Makes room for ascending replicas that are about to be covered, in one pass instead of one insertion each.
+    /// Inserts empty tracks for ascending replicas that are about to be covered, in one pass instead of one insertion each.
     pub fn reserve(&mut self, replicas: &[ReplicaId]) {
         let new = replicas.iter().copied().filter(|replica| self.track(*replica).is_none());
         let new: Vec<(ReplicaId, Track)> = new.map(|replica| (replica, Track::default())).collect();
@@ -328,7 +328,6 @@ impl Clock {
 
     /// Covers what `other` covers of one replica, with at most `gaps_max` gaps; dots above those are omitted. Returns
     /// whether all of it is covered now. For many replicas, call [`Clock::reserve`] before and [`Clock::drop_empty`] after.
-    ///
     pub fn merge_replica(&mut self, other: &Clock, replica: ReplicaId, gaps_max: usize) -> bool {
         let Some(theirs) = other.track(replica) else { return true };
         if let Some(ours) = self.track(replica)

@@ -1,8 +1,8 @@
 //! The representation of dots in memory.
 //!
 //! A replica id has 40 bytes, and there are few replicas but many dots. So the id of each *writer* is stored once, and
-//! dots point to it: a [`CompactDot`] has 16 bytes. Marks compare like their dots and not by address, so the visible order is
-//! the same on every replica.
+//! dots point to it: a [`CompactDot`] has 16 bytes. Compact dots compare like their dots and not by address, so the
+//! visible order is the same on every replica.
 
 use crate::Dot;
 use chinwag_base::ReplicaId;
@@ -46,7 +46,7 @@ impl Borrow<ReplicaId> for Writer {
     }
 }
 
-/// A dot.
+/// A dot whose replica id is shared with other dots.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CompactDot {
     writer: Writer,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn writers_that_nothing_points_to_are_dropped() {
+    fn unreferenced_writers_are_dropped() {
         let mut writers = Writers::default();
         let kept: Vec<Writer> = (0..100).map(|n| writers.writer(replica_id(n))).collect();
         for n in 0..10_000_u64 {
@@ -156,7 +156,7 @@ mod tests {
     proptest! {
         /// Regardless of which list they come from, and of the order of arrival.
         #[test]
-        fn marks_compare_as_their_dots_do(dots in vec((1_u8..6, 1_u64..6), 2..20)) {
+        fn compact_dots_compare_like_dots(dots in vec((1_u8..6, 1_u64..6), 2..20)) {
             let mut writers = [Writers::default(), Writers::default()];
             let compacts: Vec<(Dot, CompactDot)> = dots.into_iter().enumerate().map(|(i, (r, counter))| {
                 let dot = Dot::new(replica_id(r), counter);

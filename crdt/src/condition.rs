@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_compared_by_absence_value_and_version() {
+    fn conditions_compare_absence_value_and_version() {
         let mut world = World::new(1);
         let register = |v: &str, values| Some(Found::Register { value: value(v), values });
         assert_eq!(found(&mut world, 0, Condition::Value(value("new"))), Some(Found::Nothing));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_among_concurrent_ones_is_not_the_value() {
+    fn a_value_condition_fails_on_concurrent_values() {
         let mut world = World::new(2);
         let (a, b) = (world.write(0, set("k", "a")).unwrap(), world.write(1, set("k", "b")).unwrap());
         assert!(world.deliver(&a, 1) && world.deliver(&b, 0));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_and_counters_have_versions_that_every_change_changes() {
+    fn every_write_changes_the_version_of_a_set_or_counter() {
         let mut world = World::new(1);
         let mut versions = vec![];
         let mut note = |world: &World, k: &str| versions.push(world.replicas[0].version(&key(k)));

@@ -7,7 +7,7 @@
 use crate::{Kind, Replica, Sibling};
 use chinwag_base::Key;
 
-/// What concurrent writes have left on a key or field.
+/// The conflicting results of concurrent writes to a key or field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Conflict {
     /// A register's values, the one that a read shows first. At least two of them differ.

@@ -1,6 +1,6 @@
 //! Incremental bookkeeping: how a change to a cell affects the digest and the memory in use.
 //!
-//! The digest of the state is the sum of one term per live dot, run, floor and doomed dot. A change adds and
+//! The digest of the state is the sum of one term per live dot, run, floor and pending removal. A change adds and
 //! subtracts terms, so its cost does not depend on how large the state is.
 
 use crate::compact_dot::{CompactDot, Writer, Writers};
@@ -17,7 +17,7 @@ const ITEM_BYTES: usize = 320;
 impl TermBuilder {
     /// An empty item. `domain` separates different kinds of items.
     pub(crate) fn new(domain: &'static str) -> Self {
-        TermBuilder(Digest::begin(domain, ITEM_BYTES))
+        TermBuilder(Digest::prefix(domain, ITEM_BYTES))
     }
 
     pub(crate) fn of_key(domain: &'static str, key: &Key) -> Self {
@@ -49,7 +49,7 @@ impl TermBuilder {
     }
 
     pub(crate) fn digest(self) -> Digest {
-        Digest::of_begun(&self.0)
+        Digest::of_prefixed(&self.0)
     }
 }
 

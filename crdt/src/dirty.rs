@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Dirty {
     /// Changed keys, each once, unordered.
     keys: Vec<Key>,
-    /// Those without a cell.
+    /// Changed keys whose cell is deleted.
     without_cell: BTreeSet<Key>,
 }
 

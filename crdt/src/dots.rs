@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_encoding_of_a_set() {
+    fn a_set_of_dots_has_one_canonical_encoding() {
         let (a, b) = (replica_id(1), replica_id(2));
         assert_eq!(
             decode(&encode(vec![(a, vec![3_u64, 1])])).unwrap().iter().map(|d| d.counter).sum::<u64>(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// One row of the log on disk. Replaying all rows in order restores the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
-    /// A session for whole cells started ([`Replica::begin_transfer`](crate::Replica::begin_transfer)).
+    /// A state transfer started ([`Replica::begin_transfer`](crate::Replica::begin_transfer)).
     TransferBegun(TransferContext),
     /// Some cells were merged ([`Replica::join`](crate::Replica::join)).
     Slice(Slice),
@@ -23,19 +23,19 @@ pub enum Row {
     Lost,
     /// The entries of a bundle were applied.
     Bundle(Arc<Bundle>),
-    /// A piece of a promise that doesn't fit one row ([`Replica::apply_context_piece`](crate::Replica::promise_piece)).
+    /// A piece of a context that doesn't fit one row ([`Replica::apply_context_piece`](crate::Replica::apply_context_piece)).
     ContextPiece(TransferContext),
 }
 
 /// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as a list,
-/// and takes them back as a [`CellStoreBuilder`](crate::Stock).
+/// and takes them back as a [`CellStoreBuilder`](crate::CellStoreBuilder).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The log position up to which rows are included.
     pub position: u64,
     /// The clock.
     pub clock: Clock,
-    /// The running transfer of whole cells.
+    /// The running state transfer.
     pub session: Option<Session>,
     /// Whether cells may contain more than the clock covers.
     pub unsettled: bool,
@@ -50,7 +50,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
 }
 
 impl<Cells> Checkpoint<Cells> {
-    /// The same checkpoint with other cells.
+    /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
         let Checkpoint { position, clock, session, unsettled, digest, pending_removals, damaged, cells: _ } =
             self;

@@ -24,7 +24,7 @@ pub struct Entry {
     pub removed: Dots,
 }
 
-/// What an entry adds to its cell, besides removing dots.
+/// The content that an entry adds to its cell, besides removing dots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
     /// Nothing: deletes a register, a set or a flag.
@@ -128,7 +128,7 @@ pub enum Refusal {
     /// More removed dots of one replica than any honest write names.
     #[error("it removes {count} dots of one replica, at most {REMOVED_DOTS_MAX} are allowed")]
     RemovesTooMany {
-        /// How many.
+        /// The number of dots.
         count: usize,
     },
     /// More bytes than an entry may have.
@@ -137,7 +137,7 @@ pub enum Refusal {
         /// Its size in bytes, at most.
         bytes: usize,
     },
-    /// Whole cells that are not in order, or not where their slice says.
+    /// A slice whose cells are out of order, or outside its extent.
     #[error("its cells are not in order")]
     SliceMalformed,
     /// It bears our own replica id, and we did not write it: two processes run with one key and generation.
@@ -155,8 +155,8 @@ pub enum Refusal {
         /// The counter.
         counter: u64,
     },
-    /// Its process life is unknown and not a present member's, and the clock has no room for more lives.
-    #[error("its process life is unknown, and there are {GENERATIONS_MAX} already")]
+    /// Its generation is unknown and not a present member's, and the clock has too many generations.
+    #[error("its generation is unknown, and there are {GENERATIONS_MAX} already")]
     TooManyGenerations,
     /// It would open too many gaps. Accepted once others have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_write_is_small() {
+    fn a_small_entry_encodes_in_105_bytes() {
         let entry = Entry {
             dot: Dot::new(replica_id(1), 7),
             hlc: Hlc::new(1_700_000_000_000, 0),

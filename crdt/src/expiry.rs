@@ -1,4 +1,4 @@
-//! Which of the visible values under a key expire, and when.
+//! Queries about leases: the visible values that expire, and their deadlines.
 
 use crate::lease::LeaseIndex;
 use crate::{Cell, Dot, Kind, Lease, LeaseAges, Read, Replica};
@@ -31,7 +31,7 @@ impl Replica {
         cells.flat_map(|(key, cell)| of_cell(key, &lease_index.shown(key, cell), lease_index)).collect()
     }
 
-    /// How old the leases are, to be stored for the next process.
+    /// The ages of the leases, to be stored for the next process.
     pub fn lease_ages(&self) -> LeaseAges {
         self.store().lease_index().ages()
     }
@@ -62,7 +62,7 @@ impl Replica {
         self.store().lease_index().expired()
     }
 
-    /// Writes with leases that last as long as their writers' process lives, by writer.
+    /// Writes with ephemeral leases, sorted by writer.
     pub fn ephemeral_leases(&self) -> impl Iterator<Item = (&Key, Dot)> {
         self.store().lease_index().ephemeral_leases()
     }

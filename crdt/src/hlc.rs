@@ -45,7 +45,7 @@ impl Hlc {
         WallTime::from_unix_ms(self.millis())
     }
 
-    /// How many milliseconds it is ahead of `wall`, if more than [`CLOCK_AHEAD_MS_MAX`].
+    /// Its lead over `wall` in milliseconds, if that is more than [`CLOCK_AHEAD_MS_MAX`].
     pub fn ahead_ms(self, wall: WallTime) -> Option<u64> {
         Some(self.millis().saturating_sub(wall.unix_ms())).filter(|&ahead| ahead > CLOCK_AHEAD_MS_MAX)
     }
@@ -112,7 +112,7 @@ mod tests {
     use crate::tests::world::NOON;
 
     #[test]
-    fn time_neither_stands_still_nor_goes_back() {
+    fn timestamps_strictly_increase() {
         let mut clock = HlcClock::new();
         let first = clock.tick(NOON);
         assert_eq!((first.wall(), first.logical()), (NOON, 0));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_comes_after_what_was_observed_unless_that_is_far_ahead() {
+    fn observed_timestamps_advance_the_clock_unless_far_ahead() {
         let mut clock = HlcClock::new();
         let near = Hlc::new(NOON.unix_ms() + CLOCK_AHEAD_MS_MAX, 7);
         assert_eq!(clock.observe(near, NOON), None);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn recovered_time_is_bounded_alike() {
+    fn a_recovered_timestamp_far_ahead_is_ignored() {
         let mut clock = HlcClock::new();
         clock.recover(Hlc::new(NOON.unix_ms() + 3, 9));
         clock.recover(Hlc::new(NOON.unix_ms(), 0));

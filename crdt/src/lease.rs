@@ -1,10 +1,10 @@
 //! Leases: values, elements and flags that end by themselves.
 //!
-//! A *lease* belongs to a dot, travels with it and goes with it. It has no part in merging and none in what a write
-//! replaces: it only says until when readers are shown what the dot brought. Once a lease is over, its dot is *hidden*,
-//! at this replica and by this replica's clock; then one member deletes the dot by an ordinary write (`gossip` says which
-//! member), and only that removes it everywhere. So replicas whose clocks differ may show different things for a moment,
-//! and hold the same state all along: digests do not depend on the time.
+//! A *lease* belongs to a dot, and is replicated and removed with it. It doesn't affect merging: it only limits how
+//! long readers see the dot's value. Once a lease is over by a replica's own clock, the dot is *hidden* on that
+//! replica. One member then deletes the dot with an ordinary write (`gossip` chooses the member), which removes it
+//! everywhere. So replicas with different clocks may briefly show different values while they hold the same state:
+//! digests don't depend on time.
 //!
 //! # Wall clocks only hide
 //!
@@ -13,13 +13,13 @@
 //! [`Uptime`]. Once that has passed the lease is *elapsed*: its dot is hidden whatever the end says, and may be deleted.
 //! [`LeaseAges`] carries the measurement over a restart.
 //!
-//! Of a writer whose clock is behind, a lease is hidden early on other replicas: it looks like one that arrived late.
+//! If the writer's clock is behind, other replicas hide its lease early: it looks like one that arrived late.
 //!
 //! # Hidden dots and new writes
 //!
-//! A write to a key removes what is hidden there along with what it replaces, so that a hidden value cannot come back
-//! beside the new one; and so it does with what is hidden above and beneath, where only a map has room for both. The other
-//! elements of a set stay: their writer may still be present for other readers.
+//! A write also removes the hidden dots of its key, so that a hidden value can't reappear beside the new one. It
+//! removes hidden dots in parent keys and fields too, whose kind would conflict with it. The other elements of a set
+//! stay: their writer may still be present for other readers.
 
 mod index;
 
@@ -33,16 +33,16 @@ use index::End;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How long a write is to stand.
+/// The requested duration of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Term {
-    /// So many milliseconds from now.
+    /// A ttl in milliseconds.
     Ms(u64),
-    /// As long as the process that writes it is a member.
+    /// As long as the writing process is a live member.
     Ephemeral,
 }
 
-/// Until when readers are shown what a write brought.
+/// The limit on how long readers see a written value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lease {
     /// Until a point in time.
@@ -52,18 +52,18 @@ pub enum Lease {
         /// Milliseconds from the write to the end.
         ttl_ms: u64,
     },
-    /// As long as the process life that wrote it is a member, as the reader sees it.
+    /// As long as the generation that wrote it is a live member in the reader's view.
     Ephemeral,
 }
 
-/// What can have a lease.
+/// The content that a lease applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeasedContent {
     /// A register's value.
     Value(Value),
     /// A set's element.
     Element(Value),
-    /// A flag's being on.
+    /// An enabled flag.
     Flag,
 }
 
@@ -78,7 +78,7 @@ impl LeasedContent {
         }
     }
 
-    /// The same effect without a lease.
+    /// The effect that writes this content without a lease.
     pub fn effect(&self) -> Effect {
         match self {
             LeasedContent::Value(value) => Effect::Set { value: value.clone() },
@@ -109,7 +109,7 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases(BTreeMap<Dot, Lease>);
 
-/// In the cell, and in the indexes of [`LeaseIndex`].
+/// Memory of one lease, in its cell and in the [`LeaseIndex`].
 const LEASE_BYTES: usize =
     4 * size_of::<Dot>() + size_of::<Lease>() + 2 * size_of::<u64>() + size_of::<Key>() + size_of::<End>();
 
@@ -139,15 +139,15 @@ impl Leases {
     }
 }
 
-/// Hidden dots that one write removes at most, so that its entry stays within what others accept.
+/// Hidden dots that one write removes at most, so that its entry stays within the size that peers accept.
 const HIDDEN_REMOVED_MAX: usize = 4_096;
 
-/// As many of these dots as one write may remove besides others.
+/// Truncates hidden dots to the number that one write may remove.
 pub(crate) fn capped(dots: Dots) -> Dots {
     if dots.len() <= HIDDEN_REMOVED_MAX { dots } else { dots.iter().take(HIDDEN_REMOVED_MAX).collect() }
 }
 
-/// The same, with `dot` among them.
+/// Like [`capped`], but always includes `dot`.
 pub(crate) fn capped_with(dots: Dots, dot: Dot) -> Dots {
     let mut dots = capped(dots);
     dots.insert(dot);

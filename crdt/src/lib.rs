@@ -19,14 +19,14 @@
 //! Here we depart from the paper, where a delta that removes a dot also covers it, although the removed write may not
 //! have arrived. An entry, however, carries removals of its own. If its dot were covered before it arrives, it would be
 //! dropped as a duplicate, and the values that it removes would stay on this replica for ever. A removed dot that
-//! hasn't arrived is therefore marked as *doomed*: when its entry arrives, its value isn't shown, its removals are
-//! applied, and the marker is dropped.
+//! hasn't arrived is therefore stored as a *pending removal*: when its entry arrives, its value isn't shown, its own
+//! removals are applied, and the pending removal is dropped.
 //!
 //! # The log is truncated
 //!
-//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains receives
-//! *whole cells*, which are merged under both clocks: a value that one side lacks but covers has been removed. So
-//! deletes need no tombstones.
+//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains receives a
+//! *state transfer*: cells without their history, which are merged under both clocks: a value that one side lacks but
+//! covers has been removed. So deletes need no tombstones.
 //!
 //! # Cells
 //!
@@ -50,10 +50,10 @@
 //!
 //! # Reading order
 //!
-//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact` (dots in memory) and the stores of the kinds, then `store` (all cells) and [`replica`]. State
-//! without its history: [`whole`], `tell`, `join` and [`replaced`]. Refused entries, and what
-//! malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and [`packed`] (wire
-//! encoding) are independent of the rest.
+//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the kinds, then `store`
+//! (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
+//! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and [`packed`]
+//! (wire encoding) are independent of the rest.
 
 mod admission;
 mod cell;

@@ -1,7 +1,7 @@
 //! The log in memory: the bundles that peers may still request, in the order in which this replica applied them.
 //!
 //! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them ([`Log::cut`]); a peer
-//! that requests an entry of a dropped one receives whole cells instead.
+//! that requests an entry of a dropped one needs a state transfer.
 
 use crate::{Bundle, Dot, Entry, Replica};
 use chinwag_base::ReplicaId;
@@ -28,7 +28,7 @@ pub(crate) struct Log {
 
 /// Estimated overhead of an entry in memory: map nodes, reference counts, allocations.
 const OVERHEAD_BYTES: usize = 160;
-/// The same for a bundle, with its signature.
+/// Estimated overhead of a bundle in memory, with its signature.
 const BUNDLE_BYTES: usize = 160;
 
 fn bytes_of(bundle: &Bundle) -> usize {
@@ -186,7 +186,8 @@ impl Replica {
         self.log().last()
     }
 
-    /// Number of entries, and of steps of cell transfers, that were applied since the checkpoint that this process started with.
+    /// Number of entries, and of steps of state transfers, that were applied since the checkpoint that this process
+    /// started with.
     pub fn logged(&self) -> u64 {
         self.log().logged()
     }
@@ -212,12 +213,12 @@ impl Replica {
     }
 }
 
-/// What belongs to the entries of one writer, by counter. They usually arrive in order, and leave from one of the two ends.
+/// A map from one writer's counters to items. Entries usually arrive in order, and leave from one of the two ends.
 #[derive(Debug)]
 pub(crate) struct ByCounter<T> {
-    /// Of entries that arrived after all earlier ones: ascending.
+    /// Items that arrived after all earlier ones: ascending.
     in_order: VecDeque<(u64, T)>,
-    /// Of entries that arrived late.
+    /// Items that arrived late.
     late: BTreeMap<u64, T>,
 }
 
@@ -299,7 +300,7 @@ mod tests {
     proptest! {
         /// Regardless of the order of arrival, entries are found by dot and by range, and listed in that order.
         #[test]
-        fn entries_are_found_in_whichever_order_they_came(
+        fn entries_are_found_in_any_order_of_arrival(
             bundles in vec((1_u8..4, 1_u64..30, 1_u64..4), 0..60),
             cuts in vec(0_u64..60, 1..4),
             range in (0_u64..32, 0_u64..32),

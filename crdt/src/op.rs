@@ -165,7 +165,7 @@ impl Op {
         }
     }
 
-    /// What this operation does to a cell that reads as `cell`, provided that [`Op::plan`] allows it there.
+    /// The outcome of this operation on `cell`, provided that [`Op::plan`] allows it.
     pub(crate) fn outcome(&self, cell: &Cell) -> Outcome {
         let len = cell.set().map_or(0, |set| set.len());
         match self {
@@ -184,10 +184,10 @@ impl Op {
     }
 }
 
-/// What one operation did, exactly: staging an operation determines the state that its entry is applied to.
+/// The result of one operation. It is exact, because staging an operation determines the state that its entry is applied to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// The key holds what the operation says.
+    /// The operation has no further result.
     Done,
     /// The counter has this sum.
     Count(i128),
@@ -200,7 +200,7 @@ pub enum Outcome {
     },
 }
 
-/// What a write adds and which dots it removes.
+/// A planned write: its effect, and the dots that it removes.
 pub(crate) type Plan = (Effect, Dots);
 
 /// The write that deletes a cell's content of one kind.

@@ -30,7 +30,7 @@ pub enum Part {
         replica: ReplicaId,
         /// The sum of its increments.
         run: Option<Run>,
-        /// How much of it has been reset.
+        /// The part of the run that has been reset.
         floor: Option<Run>,
     },
     /// One of the writes that enabled a flag.

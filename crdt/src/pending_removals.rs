@@ -1,4 +1,4 @@
-//! Doomed dots: removed before they arrived. (The crate documentation explains why they are kept.)
+//! Pending removals: dots that were removed before they arrived. (The crate documentation explains why they are kept.)
 
 use crate::Dot;
 use crate::delta::TermBuilder;

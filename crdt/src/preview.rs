@@ -38,7 +38,7 @@ impl Subtree {
     }
 }
 
-/// What readers will see once everything staged is committed. Local operations are planned with it.
+/// The state as readers will see it once all staged entries are committed. Local operations are planned with it.
 pub(crate) struct Preview<'a> {
     cells: &'a CellStore,
     staging: &'a mut Staging,
@@ -100,7 +100,7 @@ impl<'a> Preview<'a> {
         self.cells.lease_index().shown(key, self.staging.view(key, self.cells))
     }
 
-    /// The dots of a key that may be deleted along with `dot`, whose lease is over for good.
+    /// The dots of a key that may be deleted along with `dot`, whose lease is permanently over.
     pub(crate) fn deletable(&mut self, key: &Key, dot: Dot) -> Dots {
         self.cells.lease_index().deletable(self.staging.view(key, self.cells), dot)
     }
@@ -117,7 +117,7 @@ impl<'a> Preview<'a> {
     }
 
     /// Whether a key may receive a value of a kind: no key above it has another kind, no field is beneath it, and its
-    /// map has room.
+    /// map isn't full.
     fn check_kind(&mut self, key: &Key, wanted: Kind) -> Result<(), OpError> {
         if self.keys_beneath(key).iter().any(|key| self.shown(key).is_live()) {
             let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
@@ -182,7 +182,7 @@ impl<'a> Preview<'a> {
         let hidden = self.cells.lease_index().hidden(cell);
         let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else { return capped(hidden) };
         match cell.set() {
-            // A set has room for its other elements, which may still be visible on other replicas.
+            // A set keeps its other hidden elements, which may still be visible on other replicas.
             Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
                 let others: BTreeSet<Dot> =
                     set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
@@ -204,7 +204,7 @@ impl<'a> Preview<'a> {
     }
 }
 
-/// The same effect with a lease.
+/// Adds a lease to an effect.
 fn with_lease(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
     let content = LeasedContent::of(effect).ok_or_else(|| OpError::NotLeasable { key: key.clone() })?;
     let lease = match term {

@@ -1,4 +1,4 @@
-//! The replica: all keys, the clock, the log, and staged entries. (Whole cells: `join`.)
+//! The replica: all keys, the clock, the log, and staged entries.
 //!
 //! Writes take two steps. *Staging* gives an entry its dot and checks it against everything staged before; readers
 //! don't see it. When the caller knows that the entries are durable, *commit* makes them visible and extends the clock.
@@ -29,7 +29,7 @@ use chinwag_base::limits::{
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::sync::{Arc, OnceLock};
 
-/// All keys, as seen by one process life of one node.
+/// All keys, as seen by one generation of one node.
 ///
 /// - Start-up: [`recover_checkpoint`](Replica::recover_checkpoint), then [`replay`](Replica::replay) each row of the log.
 /// - Writing: [`stage_local`](Replica::stage_local) and [`stage_remote`](Replica::stage_remote); persist the bundles that
@@ -44,12 +44,12 @@ pub struct Replica {
     clock: Clock,
     /// Computed on first use, then updated incrementally. Not computed during recovery.
     clock_digest: OnceLock<Digest>,
-    /// Number of process lives in the clock.
+    /// Number of generations in the clock.
     generations: usize,
     cells: CellStore,
     staging: Staging,
     log: Log,
-    /// The running transfer of whole cells.
+    /// The running state transfer.
     session: Option<Session>,
     /// Whether received cells may contain more than our clock covers.
     unsettled: bool,
@@ -70,7 +70,7 @@ pub enum Staged {
     New,
     /// All of it is already applied or staged. Nothing changed.
     Duplicate,
-    /// A running transfer of whole cells covers new entries. Nothing changed.
+    /// A running state transfer covers new entries. Nothing changed.
     InTransfer,
     /// Refused. Nothing changed.
     Refused(Refusal),
@@ -178,7 +178,7 @@ impl Replica {
         Ok(outcome)
     }
 
-    /// What readers will see once everything staged is committed.
+    /// The state as readers will see it once all staged entries are committed.
     pub(crate) fn preview(&mut self) -> Preview<'_> {
         Preview::new(&self.cells, &mut self.staging)
     }
@@ -210,7 +210,7 @@ impl Replica {
         Ok(dot)
     }
 
-    /// Stages the deletion of a write whose ttl has elapsed or whose process life is over. `None` if that isn't so, if it is
+    /// Stages the deletion of a write whose ttl has elapsed or whose generation is over. `None` if that isn't so, if it is
     /// already removed, or if a removal is staged.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
         let over = self.preview().deletable(key, dot);
@@ -330,9 +330,9 @@ impl Replica {
     }
 }
 
-/// Receiving whole cells. (The module `join` explains it.)
+/// Receiving a state transfer. (The module `transfer::join` explains it.)
 impl Replica {
-    /// Opens a session, replacing any other. The cells are sent by replicas that cover the whole clock of the promise;
+    /// Opens a session, replacing any other. The cells are sent by replicas that cover the whole clock of the context;
     /// entries that it covers aren't accepted until the session ends. Nothing may be staged. Returns the visible
     /// changes, which only an abandoned earlier session can cause.
     pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
@@ -341,7 +341,7 @@ impl Replica {
         self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, floors })
     }
 
-    /// The doomed dots of a promise that this replica hasn't marked, as a piece without a clock.
+    /// The pending removals of a context that this replica hasn't marked, as a piece without a clock.
     pub fn missing_markers(&self, context: TransferContext) -> TransferContext {
         let mut pending_removals = context.pending_removals;
         pending_removals.retain(|(dot, key)| {
@@ -350,9 +350,9 @@ impl Replica {
         TransferContext { pending_removals, ..TransferContext::default() }
     }
 
-    /// Applies the markers of a piece of a promise, and adds its clock to that of the open session, if any. Pieces with
-    /// markers precede [`begin_transfer`](Replica::begin_transfer); those with a clock follow it, in the same commit. Nothing may be
-    /// staged. Returns the visible changes.
+    /// Applies the markers of a piece of a context, and adds its clock to that of the open session, if any. Pieces with
+    /// markers precede [`begin_transfer`](Replica::begin_transfer); those with a clock follow it, in the same commit.
+    /// Nothing may be staged. Returns the visible changes.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
         self.unsettled |= piece.has_markers();
@@ -362,23 +362,23 @@ impl Replica {
         self.cells.apply_context(piece, &self.clock)
     }
 
-    /// Abandons the session, which must be durable before promised entries are accepted. Merged cells stay; the clock
+    /// Abandons the session, which must be durable before the entries that it covers are accepted. Merged cells stay; the clock
     /// doesn't cover them.
     pub fn abort_transfer(&mut self) {
         self.log.advance();
         self.session = None;
     }
 
-    /// The steps of a transfer, without cells, after which this replica covers its own dots up to `counter` and goes on behind
-    /// them. It has never used them, but a malicious member has made others remove or cover them, so that they would ignore
-    /// writes with these dots.
+    /// The steps of a transfer, without cells, after which this replica covers its own dots up to `counter` and
+    /// continues after them. It has never used them, but a malicious member has made others remove or cover them, so
+    /// that they would ignore writes with these dots.
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
         [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
     }
 
     /// Whether received cells may contain more than our clock covers, because their senders covered more than the
-    /// promise. Until the clock has caught up, replicas with equal clocks may differ.
+    /// context. Until the clock has caught up, replicas with equal clocks may differ.
     pub fn is_unsettled(&self) -> bool {
         self.unsettled
     }
@@ -393,7 +393,7 @@ impl Replica {
         self.session.as_ref()
     }
 
-    /// Merges whole cells with ours, under the session's clock and our own. Without a session nothing happens. Nothing
+    /// Merges transferred cells with ours, under the session's clock and our own. Without a session nothing happens. Nothing
     /// may be staged. Returns the visible changes.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
@@ -430,7 +430,7 @@ impl Replica {
                 changed.push(replica);
             }
         }
-        // A promise isn't signed, so it may cover writes that its sender never had, even if no cell differed. The difference
+        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed. The difference
         // to their writer must then lead to another transfer instead of counting as corruption.
         self.unsettled |= changed.iter().any(|replica| *replica != self.me);
         self.clock.drop_empty();
@@ -440,7 +440,7 @@ impl Replica {
     }
 
     /// The keys that lose something once `row` has been applied to the committed state, each as it is before. Hidden values
-    /// and those that last as long as a process life do not count.
+    /// and ephemeral ones do not count.
     ///
     /// Overwritten values count as well: a cell doesn't show which values its writers had seen, so that a peer can invent a
     /// later value, in any name, for each key.
@@ -541,7 +541,7 @@ impl Replica {
         true
     }
 
-    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later transfer of whole cells,
+    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later state transfer,
     /// also of one that has repaired the loss, until a checkpoint is written.
     pub fn has_lost_rows(&self) -> bool {
         self.has_lost_rows
@@ -563,7 +563,7 @@ impl Replica {
 
 /// Leases.
 impl Replica {
-    /// This replica's clock reads `wall`: hides whatever has a lease that is over. To be called only once the clock is known.
+    /// Sets the wall clock, and hides the values whose lease has ended. Call it only once the time is known.
     pub fn pass_time(&mut self, wall: WallTime) {
         self.cells.lease_index_mut().pass_time(wall.unix_ms());
     }
@@ -578,16 +578,16 @@ impl Replica {
         self.cells.lease_index_mut().recover_ages(ages);
     }
 
-    /// Sets which process life of a node is a member now; none if no life is. Our own always is.
+    /// Sets the live generation of a node; `None` if it has none. This replica's own is always live.
     pub fn set_present(&mut self, node: NodeId, generation: Option<Generation>) {
         if node != self.me.node {
             self.cells.lease_index_mut().set_present(node, generation);
         }
     }
 
-    /// The cells in which values may have been hidden, shown again or removed as hidden since the last call, which no [`Change`]
-    /// describes. Each comes with the contents that the changes so far may suggest: the stored one, including hidden values, and
-    /// the one before each entry that removed values of another kind.
+    /// The cells in which values may have been hidden, shown again or removed as hidden since the last call, which no
+    /// [`Change`] describes. Each comes with the contents that the changes so far may suggest: the stored one,
+    /// including hidden values, and the one before each entry that removed values of another kind.
     pub fn take_visibility_changes(&mut self) -> Vec<(Key, Vec<Read>)> {
         let mut visibility_changes = self.cells.lease_index_mut().take_visibility_changes();
         visibility_changes
@@ -624,7 +624,7 @@ impl Replica {
         &self.staging
     }
 
-    /// Whether the clock may cover writes of a process life.
+    /// Whether the clock may cover writes of a generation.
     pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
         self.generations < GENERATIONS_MAX
             || self.clock.last(writer) > 0
@@ -668,7 +668,7 @@ impl Replica {
         self.cells.digest()
     }
 
-    /// Drops log entries up to a position. Replicas that lack them will receive whole cells.
+    /// Drops log entries up to a position. Replicas that lack them will need a state transfer.
     pub fn cut_log(&mut self, position: u64) {
         self.log.cut(position);
     }
@@ -683,7 +683,7 @@ impl Replica {
         self.cells.lone_floors().next().is_some()
     }
 
-    /// Number of removed dots that haven't arrived. Zero once everything that peers have seen is here.
+    /// Number of pending removals: removed dots that haven't arrived. Zero once everything that peers have seen is here.
     pub fn pending_removals(&self) -> usize {
         self.cells.pending_removals().len()
     }

@@ -193,7 +193,7 @@ mod tests {
 
     /// Daemons of different versions compare their symbols, so these must never change.
     #[test]
-    fn symbols_are_the_same_as_ever() {
+    fn symbols_match_their_pinned_values() {
         let mut sketch = Sketch::new(KEY, SKETCH_SYMBOLS_MAX);
         (0..1_000).for_each(|i| sketch.insert(Keyed::new([7; 16]).hash(i)));
         let symbol = |sum, check, count| Symbol { sum, check, count };
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sketch_has_no_more_symbols_than_it_may() {
+    fn the_length_of_a_sketch_is_bounded() {
         let len = |len| Sketch::new(KEY, len).symbols().len();
         assert_eq!([0, 1, 1_000, usize::MAX].map(len), [0, 1, 1_000, SKETCH_SYMBOLS_MAX]);
         let mut none = Sketch::new(KEY, 0);
@@ -226,13 +226,13 @@ mod tests {
     }
 
     #[test]
-    fn the_key_is_not_shown() {
+    fn debug_output_hides_the_key() {
         assert!(format!("{:?}", Sketch::new(KEY, 1)).contains("keyed: Keyed(..)"));
     }
 
     proptest! {
         #[test]
-        fn a_sketch_depends_on_what_is_in_it_and_not_on_how_it_came(
+        fn a_sketch_depends_only_on_its_set_of_items(
             steps in vec((0_u64..40, any::<bool>()), 0..200),
             len in 0_usize..600,
         ) {

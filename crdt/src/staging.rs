@@ -27,7 +27,7 @@ pub(crate) struct Staging {
     /// Number of entries, from the oldest, that are included in `by_key` and the views.
     sorted: usize,
     by_key: BTreeMap<Key, KeyEntries>,
-    /// For maps whose fields were counted: the number of staged entries below which they certainly have room.
+    /// For maps whose fields were counted: the number of staged entries below which they certainly aren't full.
     has_capacity_until: BTreeMap<Key, usize>,
 }
 
@@ -43,7 +43,7 @@ struct KeyEntries {
 #[derive(Debug)]
 struct View {
     cell: Cell,
-    /// Dots removed by staged entries: they doom entries staged later.
+    /// Dots removed by staged entries: entries with these dots that are staged later add nothing.
     removed: BTreeSet<Dot>,
 }
 
@@ -136,7 +136,8 @@ impl Staging {
         self.entries.push(entry);
     }
 
-    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed entries have removed.
+    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed entries have
+    /// removed.
     pub(crate) fn sort(&mut self, pending_removals: &PendingRemovals) {
         for entry in &self.entries[self.sorted..] {
             let KeyEntries { entries, view } = self.by_key.entry(entry.key.clone()).or_default();

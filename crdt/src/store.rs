@@ -40,7 +40,7 @@ pub(crate) struct CellStore {
     conflicts: BTreeSet<Key>,
 }
 
-/// What is derived from cells.
+/// Digests, sizes and indexes that are derived from the cells.
 #[derive(Debug, Clone, Default)]
 struct Derived {
     digest: Digest,
@@ -120,7 +120,7 @@ impl CellStore {
         self.cells.get(key).unwrap_or(&EMPTY)
     }
 
-    /// What readers see of a key's cell.
+    /// A key's cell without its hidden dots.
     pub(crate) fn shown(&self, key: &Key) -> Cow<'_, Cell> {
         self.derived.lease_index.shown(key, self.cell(key))
     }
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_sums_are_found() {
+    fn the_audit_finds_wrong_digests() {
         let one = Digest::of("test", b"1");
         let found = |spoil: &dyn Fn(&mut CellStore)| audit(spoil).faults;
         assert_eq!(found(&|_| ()), []);
@@ -408,9 +408,9 @@ mod tests {
     }
 
     proptest! {
-        /// Cells in any order and in any number of stocks.
+        /// Cells in any order and in any number of builders.
         #[test]
-        fn a_stock_restores_the_replica_that_its_cells_are_from(
+        fn builders_restore_a_replica_from_its_checkpoint(
             ops in vec((0_usize..3, prop_oneof![every_kind(), fields(), leased()], any::<u64>()), 1..60),
             ways in vec((any::<u8>(), 0_usize..4), 300),
             is_in_order in any::<bool>(),

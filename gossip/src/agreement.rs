@@ -31,7 +31,7 @@ pub enum Convergence {
     },
 }
 
-/// The online peers that hold our state, and what was last reported.
+/// The online peers that hold our state, and the last reported status.
 #[derive(Debug)]
 pub(crate) struct Agreement {
     in_sync: BTreeSet<NodeId>,

@@ -1,7 +1,7 @@
 //! Anti-entropy: finds and removes the differences to each peer, climbing a ladder only as far as needed.
 //!
 //! Rung 1 compares digests, rung 2 clocks (`exchange`), after which missing entries are fetched from the peer's log
-//! (`pull`). Rungs 3 and 4 transfer whole cells (`transfer`).
+//! (`pull`). Rungs 3 and 4 are a state transfer (`transfer`).
 
 use crate::context::Context;
 use crate::exchange::Exchanges;
@@ -64,7 +64,7 @@ impl AntiEntropy {
         is_round
     }
 
-    /// Requests missing entries, or whole cells if no log has them, and completes exchanges. `pending` received entries
+    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` received entries
     /// are on their way to the disk, and `queued` entries and writes haven't been passed to it.
     pub(crate) fn settle(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
@@ -74,14 +74,14 @@ impl AntiEntropy {
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, pending));
         }
         if pull.is_catching_up() {
-            // All clocks differ from ours so long, and further exchanges would find the same entries.
+            // Until then all clocks differ from ours, and further exchanges would find the same entries.
             exchanges.postpone(cx);
         }
         exchanges.finish_completed(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
     }
 }
 
-/// What the other parts report, and ask.
+/// Notifications and queries from the other parts.
 impl AntiEntropy {
     pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.transfer.connected(peer);
@@ -168,7 +168,7 @@ impl AntiEntropy {
         self.pull.pause(cx.now());
     }
 
-    /// Whether a peer has announced entries that are neither here nor on their way. During a transfer of whole cells many
+    /// Whether a peer has announced entries that are neither here nor on their way. During a state transfer many
     /// are missing anyway.
     pub(crate) fn lacks(&self, state: &State, from: NodeId, announced: &Clock, pending: &Spans) -> bool {
         state.replica().session().is_none() && self.pull.lacks(from, announced, state, pending)
@@ -204,7 +204,7 @@ impl AntiEntropy {
         self.requests
     }
 
-    /// The progress of the current transfer of whole cells.
+    /// The progress of the current state transfer.
     pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
         self.transfer.transfer_progress()
     }
@@ -222,7 +222,7 @@ impl AntiEntropy {
 
 /// Messages.
 impl AntiEntropy {
-    /// Returns the bundles that it brings.
+    /// Handles a message of an exchange or a transfer. Returns the fetched bundles.
     pub(crate) fn on_message(
         &mut self,
         cx: &mut Context,
@@ -279,7 +279,7 @@ impl AntiEntropy {
                 if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
                     self.on_context_failed(cx, state, from, why);
                 }
-                // Entries covered by the promise aren't requested any more.
+                // Entries covered by the context aren't requested any more.
                 self.pull.reconsider();
             }
             Message::Piece { number, piece } => {
@@ -307,7 +307,7 @@ impl AntiEntropy {
         Fetched::default()
     }
 
-    /// A peer can't send cells now, or its promise was refused. Entries from its log are still requested.
+    /// A peer can't send cells now, or its context was refused. Entries from its log are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.try_log(from);
         self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
@@ -411,7 +411,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the request for whole cells. Another peer may continue.
+    /// Ends the open request of the state transfer. Another peer may continue.
     fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
         if let Some(peer) = self.transfer.abandon() {
             if why != AbandonReason::Disk {

@@ -1,8 +1,8 @@
 //! Counts the writes that go each way when members meet again.
 //!
-//! The entries of one exchange don't say that. A member that returns fetches what it lacks from the first peer that it reaches,
-//! and its own writes reach the other peers through that one, often before they have connected to it. So a *catch-up* compares
-//! clocks instead, and covers all peers that return together:
+//! The entries of one exchange don't give these numbers. A member that returns fetches what it lacks from the first
+//! peer that it reaches, and its own writes reach the other peers through that one, often before they have connected to
+//! it. So a *catch-up* compares clocks instead, and covers all peers that return together:
 //!
 //! - *received* are the writes that anti-entropy has brought since it began, from any peer;
 //! - *sent* are the writes that this node held and a returning peer lacked, whichever member delivered them.
@@ -17,14 +17,14 @@ use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a catch-up waits for further members. After a partition the others connect when they hear of the first
+/// Time for which a catch-up waits for further members. After a partition the others connect when they learn of the first
 /// connection, which takes up to a few periods of the membership.
 const JOIN_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// Members that were online, but missed the last catch-up and haven't been heard since. They have got our writes through
-    /// others, so their last clock says nothing.
+    /// Members that were online, but missed the last catch-up and have sent nothing since. They have got our writes through
+    /// others, so their last clock is outdated.
     indirect: BTreeSet<NodeId>,
     open: Option<Open>,
 }
@@ -52,9 +52,9 @@ struct Open {
 
 #[derive(Debug)]
 struct Returning {
-    /// What we held when it connected.
+    /// Our clock when the peer connected.
     ours: Clock,
-    /// How many of these writes it lacked.
+    /// Number of these writes that it lacked.
     lacked: u64,
     has_reported: bool,
 }
@@ -115,8 +115,8 @@ impl CatchUp {
         self.indirect.remove(&id);
     }
 
-    /// More is known about a peer's clock. The first whole one may lack more than we remember: the peer may be new, or have lost
-    /// its disk.
+    /// More is known about a peer's clock. The first complete one may lack more than we remember: the peer may be new,
+    /// or have lost its disk.
     pub(crate) fn learned(&mut self, state: &State, id: NodeId) {
         let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
         let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };

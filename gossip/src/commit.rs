@@ -20,7 +20,7 @@ use std::time::Duration;
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// Minimum duration of a commit for which this delay is worthwhile.
 const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
-/// How long a process runs before it writes, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] lives.
+/// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct Commits {
     delay: Option<CommitDelay>,
     /// Clients that wait for other members.
     waits: Waits,
-    /// When this process may first write: later than its start only if too many of this node's lives have written.
+    /// When this process may first write: later than its start only if too many of this node's generations have written.
     writes_from: Moment,
 }
 
@@ -147,7 +147,7 @@ impl Commits {
         self.waits.members_changed(cx, state.members());
     }
 
-    /// Answers the clients whose time is over.
+    /// Answers the clients whose wait has timed out.
     pub(crate) fn expire_waits(&mut self, cx: &mut Context, state: &State) {
         self.waits.expire(cx, state.members());
     }
@@ -155,7 +155,7 @@ impl Commits {
 
 /// Group commit.
 impl Commits {
-    /// Queues a bundle from a peer that isn't pending. Returns false if there is no room.
+    /// Queues a bundle from a peer that isn't pending. Returns false if the queue is full.
     pub(crate) fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
         let is_taken = self.queue.push_received(Received { bundle: bundle.clone(), path });
         if is_taken {
@@ -168,7 +168,7 @@ impl Commits {
         self.in_flight.is_none()
     }
 
-    /// Writes rows of a transfer of whole cells.
+    /// Writes rows of a state transfer.
     pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: Rows) {
         let rows = transferred.rows.iter().map(|(_, row)| row.clone()).collect();
         let mut batch = self.new_batch(cx);

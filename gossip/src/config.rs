@@ -16,30 +16,30 @@ pub struct Config {
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
-    /// How long a gap left by a push may last before the peer is asked; reordered pushes close it by themselves.
+    /// Delay between a gap left by a push and an exchange with its sender. Reordered pushes close the gap by themselves.
     pub gap_timeout: Duration,
     /// Up to this many peers, a writer pushes to all of them directly. With more, or if some members aren't connected,
     /// entries travel along the tree.
     pub push_peers_max: usize,
-    /// How long an announced entry may take to arrive along the tree before it is fetched. Must exceed the difference
+    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree. Must exceed the difference
     /// between the two paths, or the tree never settles.
     pub graft_timeout: Duration,
-    /// How long entries are wanted along two paths after one had to be fetched.
+    /// Time for which a node keeps two paths in the tree after it had to fetch an entry.
     pub dual_path_duration: Duration,
-    /// How long a peer's clock may differ from ours before an additional exchange starts. Entries in flight make clocks
+    /// Delay before an additional exchange with a peer whose clock differs. Entries in flight make clocks
     /// differ for a round trip and two fsyncs. Doubles, up to three times, with each exchange that found nothing new.
     pub difference_timeout: Duration,
     /// Minimum time between two additional exchanges.
     pub exchange_spacing: Duration,
-    /// Time-out of a request. Generous, because a chunk takes seconds on a slow link.
+    /// Timeout of a request. Generous, because a chunk takes seconds on a slow link.
     pub exchange_timeout: Duration,
     /// When entries requested from one peer may be requested from another too.
     pub chunk_retry_timeout: Duration,
-    /// How long a peer is left alone that didn't deliver what it claimed to hold, or whose bulk lane is full.
+    /// Back-off from a peer that didn't deliver what it claimed to hold, or whose bulk lane is full.
     pub peer_backoff: Duration,
     /// Maximum size of the log in bytes. Beyond it the oldest entries are dropped, even if members still lack them.
     pub log_bytes_max: usize,
-    /// Maximum size of a slice of whole cells in bytes. A slice contains at least one part of a cell.
+    /// Maximum size of a slice of a state transfer in bytes. A slice contains at least one part of a cell.
     pub slice_bytes_max: usize,
     /// Entries between two checkpoints. More entries make commits cheaper and the start slower.
     pub checkpoint_rows: u64,

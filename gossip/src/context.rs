@@ -1,4 +1,4 @@
-//! What every part works with: time, settings, random numbers, and the outputs.
+//! The context that every part receives: time, settings, random numbers, and the outputs.
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
@@ -36,7 +36,7 @@ impl Context {
         }
     }
 
-    /// Time doesn't go back.
+    /// Advances the time; an earlier `now` is ignored.
     pub(crate) fn pass_time(&mut self, now: Moment) {
         self.now = self.now.max(now);
     }

@@ -4,7 +4,7 @@ use crate::state::State;
 use chinwag_base::{Digest, Key, NodeId};
 use std::collections::BTreeMap;
 
-/// How a peer differs from this node. It uses what the peer is *known* to hold, which may be slightly less than it
+/// The difference between a peer and this node. It uses what the peer is *known* to hold, which may be slightly less than it
 /// does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Diff {
@@ -16,9 +16,9 @@ pub struct Diff {
     pub digest: Option<Digest>,
     /// Number of writes that we hold and the peer is not known to hold.
     pub they_lack: u64,
-    /// Those of them still in our log: their keys, each with the number of writes.
+    /// The keys of the missing writes that are still in our log, each with the number of writes.
     pub keys: BTreeMap<Key, u64>,
-    /// Those no longer in our log; the peer will receive whole cells instead.
+    /// Number of missing writes that are no longer in our log; the peer will need a state transfer.
     pub beyond_log: u64,
     /// Number of writes that the peer holds and we don't, by author.
     pub we_lack: BTreeMap<NodeId, u64>,
@@ -26,7 +26,7 @@ pub struct Diff {
     pub is_truncated: bool,
 }
 
-/// How a connected peer differs from this node; `None` if it isn't connected, because nothing is known about it.
+/// The difference to a connected peer; `None` if it isn't connected, because nothing is known about it.
 pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
     let peer = state.peers().get(&peer)?;
     let (replica, ours) = (state.replica(), state.replica().clock());

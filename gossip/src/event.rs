@@ -12,7 +12,7 @@ pub enum Event {
     Applied {
         /// The resulting change.
         change: Change,
-        /// How the entry arrived.
+        /// The path by which the entry arrived.
         path: Path,
         /// Its age by its origin's wall clock and ours, in milliseconds; zero if the origin's clock is ahead.
         age_ms: u64,
@@ -37,11 +37,11 @@ pub enum Event {
         /// Duration.
         after: Duration,
     },
-    /// A peer has connected, or an offline member has given a sign of life. [`Event::CaughtUp`] follows, and counts all entries that arrive by
-    /// [`Path::Synced`] or [`Path::Transferred`] until then.
+    /// A peer has connected, or an offline member is about to. [`Event::CaughtUp`] follows, and counts all entries that
+    /// arrive by [`Path::Synced`] or [`Path::Transferred`] until then.
     CatchUpBegan,
-    /// This node and the peers that have connected since [`Event::CatchUpBegan`] hold each other's writes, or have stopped making
-    /// progress.
+    /// This node and the peers that have connected since [`Event::CatchUpBegan`] hold each other's writes, or have
+    /// stopped making progress.
     CaughtUp {
         /// The peers that have caught up; if none has, the peers that delivered the writes.
         peers: Vec<NodeId>,
@@ -49,7 +49,7 @@ pub enum Event {
         received: u64,
         /// Writes that this node held and a peer lacked, whichever member delivered them; the highest number among the peers.
         sent: u64,
-        /// Whether whole cells were received.
+        /// Whether a state transfer was needed.
         by_cells: bool,
         /// Duration.
         after: Duration,
@@ -132,7 +132,7 @@ pub enum Event {
         /// The reason, for people.
         why: String,
     },
-    /// Progress of a transfer of whole cells, which happens when no log has the missing entries any more. At most once
+    /// Progress of a state transfer, which happens when no log has the missing entries any more. At most once
     /// a second.
     TransferProgress {
         /// The sender.
@@ -156,7 +156,7 @@ pub enum Event {
         /// Their keys.
         keys: Vec<Key>,
     },
-    /// Whole cells have deleted or overwritten values on this replica. The values were saved first
+    /// A state transfer has deleted or overwritten values on this replica. The values were saved first
     /// ([`Output::Persist`](crate::Output::Persist)).
     Replaced {
         /// The peer that sent the cells.
@@ -166,19 +166,20 @@ pub enum Event {
         /// Number of keys whose value was overwritten.
         overwritten: usize,
     },
-    /// Whole cells, or the promise for them, were refused.
+    /// A slice or the context of a state transfer was refused.
     TransferRefused {
         /// The sender.
         from: NodeId,
         /// The reason, for people.
         why: String,
     },
-    /// A malicious member has signed two versions of one write. Members that have accepted different ones hold different states.
+    /// A malicious member has signed two versions of one write. Members that have accepted different ones hold
+    /// different states.
     Forked {
         /// The write, with its author.
         dot: Dot,
     },
-    /// Other members have removed or covered writes that this node hasn't made, on the word of a malicious one. It doesn't use
+    /// Other members have removed or covered writes that this node hasn't made, misled by a malicious one. It doesn't use
     /// these counters any more.
     Skipped {
         /// The last counter used.
@@ -209,14 +210,14 @@ pub enum Event {
     },
     /// Writing a batch failed. Its clients have received an error; received entries will be requested again.
     StorageFailed {
-        /// Number of entries, or of rows with whole cells, that aren't durable.
+        /// Number of entries, or of rows of a state transfer, that aren't durable.
         entries: usize,
         /// The reason, for people.
         why: String,
     },
 }
 
-/// How an entry arrived.
+/// The path by which an entry arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Path {
     /// Written by a client of this node.
@@ -236,7 +237,7 @@ pub enum Path {
         /// The peer.
         from: NodeId,
     },
-    /// Contained in a whole cell, because no log has the entry any more.
+    /// Contained in a state transfer, because no log has the entry any more.
     Transferred {
         /// The peer that sent the cell.
         from: NodeId,
@@ -283,8 +284,8 @@ pub enum Refusal {
     /// A clock that covers dots of this node that were never written.
     #[error("its clock covers writes that this node never made")]
     BogusClock,
-    /// Pushed entries of an earlier process life than those pushed before.
-    #[error("it pushed entries of an earlier process life")]
+    /// Pushed entries of an earlier generation than those pushed before.
+    #[error("it pushed entries of an earlier generation")]
     StaleGeneration,
     /// A request for more than a chunk, or for invalid ranges.
     #[error("it asked for a malformed range of entries")]

@@ -104,7 +104,7 @@ impl Exchanges {
         self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
     }
 
-    /// Delays the additional exchanges, each by a round at most: a peer may promise much and deliver little.
+    /// Delays the additional exchanges, each by a round at most: a peer may claim much and deliver little.
     pub(crate) fn postpone(&mut self, cx: &Context) {
         self.postponed_until = cx.now() + cx.config().difference_timeout;
     }
@@ -124,7 +124,7 @@ impl Exchanges {
         self.plan(with, cx.now() + cx.config().difference_timeout * (1 << empty_in_a_row.min(DOUBLINGS_MAX)));
     }
 
-    /// The peer holds what we hold.
+    /// Cancels the planned exchange with a peer that is in sync.
     pub(crate) fn cancel_planned(&mut self, with: NodeId) {
         self.planned.remove(&with);
     }

@@ -1,11 +1,11 @@
 //! Deleting expired leases.
 //!
-//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once its ttl has
-//! elapsed in monotonic time, one member deletes it: its writer, or, if that is down or may no longer write, the live member with
-//! the lowest id that may. If views differ, two members may delete it at the same time, which is harmless: both remove
-//! the same dots.
+//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once its
+//! ttl has elapsed in monotonic time, one member deletes it: its writer, or, if that is down or may no longer write,
+//! the live member with the lowest id that may. If views differ, two members may delete it at the same time, which is
+//! harmless: both remove the same dots.
 //!
-//! A value bound to a process life is deleted once that life is over for good: it has said goodbye, or its node has
+//! An ephemeral value is deleted once its writer's generation has ended: it has shut down, or its node has
 //! started a new one or is no longer a member. While the node is merely down the value is hidden, and it is shown again if the
 //! process returns.
 
@@ -16,10 +16,10 @@ use chinwag_base::{Key, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::Dot;
 use std::time::Duration;
 
-/// How long a process runs before it concludes that a writer is no member, since it knows no members at first.
+/// Running time after which an unknown writer counts as a former member. A new process knows no members.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a ttl must have elapsed before we delete the value for another writer, which may be about to.
+/// Delay before this node deletes another writer's expired value, which that writer may be about to delete.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// When the next lease expires, so that its value is hidden on time and not at the next input.
@@ -30,7 +30,7 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
     by_wall.into_iter().chain(by_ttl).min()
 }
 
-/// Expired values that this node should delete, at most one commit's. This process `began` then.
+/// Expired values that this node should delete, at most one commit's. `began` is the start of this process.
 pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
     // A writer that is down, or may no longer write, can't delete its values.
@@ -45,7 +45,7 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
         (writer == me.node || *since >= TAKEOVER_DELAY) && is_ours(writer)
     };
     let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
-    // They are sorted by writer and may be many, so each writer is judged once.
+    // They are sorted by writer and may be many, so each writer is checked once.
     let mut cached: Option<(ReplicaId, bool)> = None;
     let mut has_ended = |writer: ReplicaId| match cached {
         Some((cached, is_over)) if cached == writer => is_over,
@@ -60,7 +60,7 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
     by_time.chain(ephemeral).take(COMMIT_ENTRIES_MAX).collect()
 }
 
-/// Whether a process life can never return.
+/// Whether a generation can never return.
 fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> bool {
     if writer.node == cx.me().node {
         return writer != cx.me();

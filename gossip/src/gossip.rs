@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
 ///
-/// Each part owns its state and knows no other part. This type tells them what happens, and passes on what they return.
+/// Each part owns its state and knows no other part. This type passes inputs to them, and their results from one to the next.
 pub struct Gossip {
     cx: Context,
     state: State,
@@ -227,7 +227,7 @@ impl Gossip {
         }
     }
 
-    /// Tells the parts which peers are known to hold more than before, or have another state.
+    /// Notifies the parts of the peers that are known to hold more than before, or have another state.
     fn propagate_peer_updates(&mut self) {
         let updated = self.state.take_updated();
         for peer in &updated {
@@ -316,7 +316,7 @@ impl Gossip {
         self.differences.stuck(&self.state)
     }
 
-    /// How a connected peer differs from this node; `None` if it isn't connected, because nothing is known about it.
+    /// The difference to a connected peer; `None` if it isn't connected, because nothing is known about it.
     pub fn diff(&self, peer: NodeId) -> Option<Diff> {
         diff::diff(&self.state, peer)
     }
@@ -341,8 +341,9 @@ impl Gossip {
         self.agreement.convergence(&self.state)
     }
 
-    /// The same, but an online member agrees only if an exchange with it has begun after `since`. Its last summary may be older
-    /// than a write of its own, or than a cut. [`Input::CompareAll`] starts these exchanges.
+    /// Like [`Gossip::convergence`], but an online member agrees only if an exchange with it has begun after `since`.
+    /// Its last summary may be older than a write of its own, or than a cut. [`Input::CompareAll`] starts these
+    /// exchanges.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let (members, known) = (self.state.members(), self.convergence());
         let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_exchanged_since(id, since);
@@ -367,7 +368,7 @@ impl Gossip {
         self.state.log_waits_for()
     }
 
-    /// The progress of the current transfer of whole cells, if any.
+    /// The progress of the current state transfer, if any.
     pub fn transfer_progress(&self) -> Option<TransferProgress> {
         self.anti_entropy.transfer_progress()
     }
@@ -556,7 +557,7 @@ impl Gossip {
         bundle.dots().filter(move |dot| !is_known(*dot))
     }
 
-    /// Queues a bundle for the disk. Returns false if there is no room.
+    /// Queues a bundle for the disk. Returns false if the queue is full.
     fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
         let new: Vec<Dot> = self.missing(bundle).collect();
         let is_taken = new.is_empty() || self.commits.receive(bundle, path);
@@ -607,8 +608,8 @@ impl Gossip {
     fn applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
-        // The writer's clock may be behind, but the write is newer than our last complete exchange with it. Whole cells also
-        // contain old writes, so their age says nothing.
+        // The writer's clock may be behind, but the write is newer than our last complete exchange with it. A state
+        // transfer also contains old writes, so their age is ignored.
         let now = self.cx.now();
         let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
@@ -634,10 +635,10 @@ impl Gossip {
     }
 }
 
-/// What tests can't see from outside.
+/// Internal state, for tests.
 #[cfg(test)]
 impl Gossip {
-    /// What a peer is known to hold.
+    /// The known clock of a peer.
     pub(crate) fn known(&self, peer: NodeId) -> &Clock {
         self.state.peers()[&peer].known()
     }

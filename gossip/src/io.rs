@@ -39,11 +39,11 @@ pub enum Input {
         /// Its new role.
         role: Role,
     },
-    /// The nodes that may write, or once could, by a grant in the roll. If one of them is a reader now, its earlier writes are
-    /// still accepted from peers that may write.
+    /// The nodes that may write, or once could, by a grant in the access list. If one of them is a reader now, its
+    /// earlier writes are still accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
-    /// The former members whose guest grants have ended by this node's clock. That clock may be wrong, so their ephemeral values
-    /// are hidden and not deleted.
+    /// The former members whose guest grants have ended by this node's clock. That clock may be wrong, so their
+    /// ephemeral values are hidden and not deleted.
     EndedGuests(BTreeSet<NodeId>),
     /// The last connection to a peer closed. Its clock no longer counts for waits, because it may return as another
     /// process with another disk.
@@ -183,8 +183,8 @@ pub enum Output {
         first: u64,
         /// Its rows.
         rows: Vec<Row>,
-        /// What readers lose by these rows, on one peer's word: to be saved durably *before* the rows. If that fails, the batch
-        /// has failed.
+        /// The values that these rows delete or overwrite, trusting one peer. Save them durably *before* the rows. If
+        /// that fails, the batch has failed.
         replaced: Vec<Replaced>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or `CheckpointFailed`.
@@ -271,7 +271,7 @@ pub enum WriteError {
     /// This node is a reader: other members would refuse its writes.
     #[error("this node is a reader: its grant does not let it write")]
     ReadOnly,
-    /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] process lives, and hasn't run for a minute yet.
+    /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] generations, and hasn't run for a minute yet.
     #[error(
         "this node has restarted more than {UNTHROTTLED_GENERATIONS_MAX} times; it takes writes after running for a minute"
     )]

@@ -30,7 +30,7 @@
 //! - **The ladder.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange
 //!   and climb only as far as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges.
 //!   *Rung 2*: each side sends the changes of its clock since its last report, and fetches exactly the missing entries
-//!   from the other's log. *Rungs 3 and 4*: entries that are in no log any more are transferred as whole cells
+//!   from the other's log. *Rungs 3 and 4*: entries that are in no log any more arrive by a state transfer of the cells
 //!   (`transfer`).
 //!
 //! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received entries
@@ -46,16 +46,16 @@
 //! # Retention
 //!
 //! Entries that every member is known to hold durably are dropped from the log; a single node keeps none. Beyond a size
-//! limit the oldest are dropped in any case, so an absent member can't make the log grow without bound: it receives
-//! whole cells when it returns. On disk, a checkpoint ([`Output::Checkpoint`]) regularly replaces the log rows before
-//! it ([`MemoryStore`]).
+//! limit the oldest are dropped in any case, so an absent member can't make the log grow without bound: it gets a state
+//! transfer when it returns. On disk, a checkpoint ([`Output::Checkpoint`]) regularly replaces the log rows before it
+//! ([`MemoryStore`]).
 //!
 //! # Knowledge about peers
 //!
 //! `known` is a clock that never covers more than the peer holds durably. It decides when a `--wait` is satisfied and
 //! which peers are behind. It is dropped with the connection, since the peer may return with another disk. A clock that
-//! covers writes that this node never made is refused, and a peer that doesn't deliver what it claims to hold is left
-//! alone for a while. If a clock exceeds the limits, its excess is processed after the accepted part has been fetched.
+//! covers writes that this node never made is refused, and a peer that doesn't deliver what it claims to hold is backed
+//! off from. If a clock exceeds the limits, its excess is processed after the accepted part has been fetched.
 //!
 //! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this machine alone
 //! ([`Gossip::writes_only_here`]).

@@ -18,7 +18,7 @@ pub struct Summary {
     pub clock: Digest,
     /// Digest of the live state.
     pub state: Digest,
-    /// Whether the state may contain more than the clock covers, because whole cells were received. It may then differ
+    /// Whether the state may contain more than the clock covers, after a state transfer. It may then differ
     /// from another state with the same clock.
     pub unsettled: bool,
 }
@@ -87,22 +87,22 @@ pub enum Message {
         /// The bundles that contain them.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
-        /// Whether some of the requested entries are no longer in the log, so that only whole cells are left.
+        /// Whether some of the requested entries are no longer in the log, so that a state transfer is needed.
         cut: bool,
     },
-    /// Bulk, rungs 3 and 4: requests a promise for a transfer of whole cells.
+    /// Bulk, rungs 3 and 4: requests the context of a state transfer.
     Open {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
         /// Number of sketch symbols requested as well; 0 if all cells are to be sent.
         symbols: u32,
         /// Whether only cells lost on the sender's disk are needed. The receiver may then lack cells itself.
         repair: bool,
     },
-    /// Bulk, rungs 3 and 4: the answer to an `Open`. Also the answer to any question of a session if the sender can't
+    /// Bulk, rungs 3 and 4: the answer to an `Open`. Also the answer to any request of a session if the sender can't
     /// provide cells, because some of its own are damaged.
     Context {
-        /// The number of the question.
+        /// The number of the request.
         number: u32,
         /// The clock and markers that the cells belong to; `None` if it can't provide cells.
         #[serde(with = "compact_context")]
@@ -115,7 +115,7 @@ pub enum Message {
     },
     /// Bulk, rung 3: requests specific cells.
     Cells {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
         /// Cells of the receiver, by id.
         #[serde(with = "packed::ids")]
@@ -125,14 +125,14 @@ pub enum Message {
     },
     /// Bulk, rung 4: requests the next cells of the whole state.
     NextSlice {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
         /// The position after which to continue; `None` for the beginning.
         after: Option<Cursor>,
     },
     /// Bulk, rungs 3 and 4: the answer to a `More` or to `Cells`, as much as fits a chunk.
     Slice {
-        /// The number of the question.
+        /// The number of the request.
         number: u32,
         /// The cells.
         #[serde(with = "packed::slice")]
@@ -144,18 +144,18 @@ pub enum Message {
     },
     /// Bulk: asks how and when a write arrived at the receiver, for `chinwag trace`.
     Trace {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
         /// The write.
         dot: Dot,
     },
     /// Bulk: the answer to a `Trace`.
     Traced {
-        /// The number of the question.
+        /// The number of the request.
         number: u32,
         /// Whether the sender has applied the write.
         holds: bool,
-        /// How it arrived, if the sender still has a record of that.
+        /// Its arrival, if the sender still has a record of that.
         arrival: Option<Arrival>,
     },
     /// Gossip: entries travelling along the tree, of any author. A receiver forwards those that are new to it.
@@ -170,11 +170,11 @@ pub enum Message {
     Graft,
     /// Bulk, rung 3: requests more symbols of a sketch.
     MoreSymbols {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
         /// Number of symbols already received.
         have: u32,
-        /// The first of them, which includes all cells: if it has changed, a new promise and all symbols are needed.
+        /// The first of them, which includes all cells: if it has changed, a new context and all symbols are needed.
         #[serde(with = "packed::symbols::one")]
         first: Symbol,
         /// Total number of symbols wanted.
@@ -182,22 +182,22 @@ pub enum Message {
     },
     /// Bulk, rung 3: the answer to a `Further`, if the sender's cells haven't changed.
     Symbols {
-        /// The number of the question.
+        /// The number of the request.
         number: u32,
         /// The additional symbols.
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk, rungs 3 and 4: a piece of a promise that doesn't fit one frame. The last piece is sent as a `TransferContext`.
+    /// Bulk, rungs 3 and 4: a piece of a context that doesn't fit one frame. The last piece is sent as a `TransferContext`.
     Piece {
-        /// The number of the question.
+        /// The number of the request.
         number: u32,
         /// Some of the markers, or some replicas of the clock.
         piece: TransferContext,
     },
-    /// Bulk, rungs 3 and 4: requests the next piece of a promise.
+    /// Bulk, rungs 3 and 4: requests the next piece of a context.
     NextPiece {
-        /// Identifies the question.
+        /// Identifies the request.
         number: u32,
     },
 }
@@ -218,7 +218,7 @@ pub struct Report {
     pub ask: bool,
 }
 
-/// Encoding of a promise, with its clock in compact form.
+/// Encoding of a context, with its clock in compact form.
 mod compact_context {
     use chinwag_base::{Key, ReplicaId};
     use chinwag_crdt::clock::compact;

@@ -1,5 +1,5 @@
-//! What a connected peer is known to hold, and what it was told. Dropped with the connection, since the peer may return
-//! with another disk.
+//! Our knowledge of a connected peer: its clock, its summary, and our last report to it. Dropped with the connection,
+//! since the peer may return with another disk.
 
 use crate::Summary;
 use crate::message::parts;
@@ -34,7 +34,7 @@ pub(crate) struct Peer {
     full_report_requested: Option<Moment>,
     /// Its latest summary.
     summary: Option<Summary>,
-    /// The newest process life of which it has pushed entries.
+    /// The newest generation of which it has pushed entries.
     generation: Option<Generation>,
     /// Whether it was reported as behind, and hasn't been in sync since.
     behind_emitted: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Peer {
     covers_to: u64,
 }
 
-/// What our last report to a peer contained.
+/// The content of our last report to a peer.
 #[derive(Debug, Default)]
 enum LastReport {
     #[default]
@@ -65,7 +65,7 @@ pub(crate) enum Comparison {
     Same,
     /// The clocks are equal, and the states may still become equal.
     Unsettled {
-        /// Whether that takes too long, so that whole cells are needed.
+        /// Whether that takes too long, so that a state transfer is needed.
         is_lasting: bool,
     },
     /// Both have applied the same entries and hold different states.
@@ -132,7 +132,7 @@ impl Peer {
         self.generation
     }
 
-    /// Whether a pushed entry belongs to the peer's newest process life. The process may have been replaced unnoticed,
+    /// Whether a pushed entry belongs to the peer's newest generation. The process may have been replaced unnoticed,
     /// but never by an earlier one.
     pub(crate) fn is_of_newest_generation(&mut self, dot: Dot) -> bool {
         self.generation = self.generation.max(Some(dot.replica.generation));
@@ -147,7 +147,7 @@ impl Peer {
         self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
     }
 
-    /// It covers `clock`, as acknowledged or promised.
+    /// It covers `clock`, by an acknowledgement or a transfer context.
     pub(crate) fn acknowledges(&mut self, clock: &Clock, ours: &Clock) {
         merge_bounded(&mut self.known, clock, ours);
     }
@@ -202,7 +202,7 @@ impl Peer {
         self.covers_to
     }
 
-    /// The same, if it covers all entries up to `after`.
+    /// Like [`Peer::covers_log`], given that it covers all entries up to `after`.
     pub(crate) fn covers_log_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();

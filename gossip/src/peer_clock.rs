@@ -2,17 +2,17 @@
 //!
 //! A peer chooses the content of its clock, and each part of it is stored until the connection ends. Parts that our own
 //! clock doesn't have are therefore bounded, and excess parts are ignored: the peer is then assumed to hold less than
-//! it does, which is always safe. After the accepted parts have been fetched, they are in our own clock and there is
-//! room for more, so a clock of any size is processed piece by piece. (Refusing large clocks instead would let one
-//! member stop anti-entropy between all others, by making their clocks large.)
+//! it does, which is always safe. After the accepted parts have been fetched, they are in our own clock and more are
+//! accepted, so a clock of any size is processed piece by piece. (Refusing large clocks instead would let one member
+//! stop anti-entropy between all others, by making their clocks large.)
 
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX, PEER_CLOCK_GAPS_MAX};
 use chinwag_crdt::Clock;
 
-/// Adds a peer's reported clock `reported` to `known`, up to the limits. Returns whether all of it fits.
+/// Adds a peer's reported clock to `known`, up to the limits. Returns whether all of it fits.
 ///
-/// Besides the replicas in `ours` there is room for [`CLOCK_REPLICAS_MAX`] replicas and [`PEER_CLOCK_GAPS_MAX`] gaps, and
-/// for [`CLOCK_GAPS_MAX`] gaps per replica.
+/// Besides the replicas in `ours` it accepts [`CLOCK_REPLICAS_MAX`] replicas and [`PEER_CLOCK_GAPS_MAX`] gaps, and
+/// [`CLOCK_GAPS_MAX`] gaps per replica.
 pub(crate) fn merge_bounded(known: &mut Clock, reported: &Clock, ours: &Clock) -> bool {
     let is_unknown = |clock: &Clock, replica| clock.last(replica) == 0 && ours.last(replica) == 0;
     let mut is_complete = true;

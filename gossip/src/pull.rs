@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a refused dot isn't requested again.
+/// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
-/// The same, for a dot refused only because it needs entries that haven't arrived, or counters that this node skips first.
+/// The back-off for a dot refused only because it needs entries that haven't arrived, or counters that this node skips first.
 const EARLY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// All open requests, and what needn't be requested.
+/// The open requests for entries, and the peers and dots that needn't be requested.
 #[derive(Debug)]
 pub(crate) struct Pull {
     /// Peers whose clock may cover entries that we lack.
@@ -34,7 +34,7 @@ pub(crate) struct Pull {
     exhausted: BTreeSet<NodeId>,
     open: BTreeMap<NodeId, BTreeMap<u32, Chunk>>,
     next_chunk: u32,
-    /// Since when a peer's log is known to lack entries that we need: whole cells are left.
+    /// Since when a peer's log is known to lack entries that we need: a state transfer is needed.
     cut: BTreeMap<NodeId, Moment>,
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
@@ -70,7 +70,7 @@ pub(crate) enum Answer {
     /// It was refused, or came too late.
     Ignored,
     Entries(Fetched),
-    /// Nothing, though the peer claims to hold the entries.
+    /// An empty chunk, though the peer claims to hold the entries.
     Undelivered,
 }
 
@@ -131,7 +131,7 @@ impl Pull {
     }
 }
 
-/// What happens to the peers and the disk.
+/// Notifications about peers and the disk.
 impl Pull {
     /// A peer has sent its clock.
     pub(crate) fn reported(&mut self, peer: NodeId) {
@@ -139,7 +139,7 @@ impl Pull {
         self.is_due = true;
     }
 
-    /// Time has passed.
+    /// Plans requests again after a tick.
     pub(crate) fn wake(&mut self) {
         self.is_due = true;
     }
@@ -149,7 +149,7 @@ impl Pull {
         self.exhausted.remove(&peer);
     }
 
-    /// Entries may be needed, or may be had, that weren't before.
+    /// Checks all peers again, because more entries may be needed or available.
     pub(crate) fn reconsider(&mut self) {
         self.exhausted.clear();
         self.is_due = true;
@@ -199,12 +199,12 @@ impl Pull {
         self.paused_until.is_some()
     }
 
-    /// A peer can't send whole cells now. Its log is tried again.
+    /// A peer can't serve a state transfer now. Its log is tried again.
     pub(crate) fn try_log(&mut self, peer: NodeId) {
         self.cut.remove(&peer);
     }
 
-    /// A transfer of whole cells has ended: all peers may have entries that we lack.
+    /// A state transfer has ended: all peers may have entries that we lack.
     pub(crate) fn reset(&mut self, state: &State) {
         self.reconsider();
         self.cut.clear();
@@ -265,8 +265,8 @@ impl Pull {
         cx.send(from, Message::Want { chunk: number, spans });
     }
 
-    /// Requests the latest entries that we have too, from a peer with the same clock and another state: its author may have signed
-    /// two versions of one.
+    /// Requests the latest entries that we have too, from a peer with the same clock and another state: its author may
+    /// have signed two versions of one.
     pub(crate) fn compare_latest(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         let replica = state.replica();
         let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
@@ -299,7 +299,7 @@ impl Pull {
         asked
     }
 
-    /// The same, without entries requested because they didn't arrive along the tree, unless the limit of parallel
+    /// Like [`Pull::asked`], without entries requested because they didn't arrive along the tree, unless the limit of parallel
     /// requests is reached. Those may be requested from another peer too, since a frame or a peer was already lost.
     fn requested_exclusively(&self) -> Spans {
         let (mut asked, mut times) = (Spans::default(), BTreeMap::<Dot, usize>::new());
@@ -349,7 +349,7 @@ impl Pull {
         !state.lacking(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
     }
 
-    /// A peer that covers entries which no log has any more, so that whole cells are needed. Entries from a log are
+    /// A peer that covers entries which no log has any more, so that a state transfer is needed. Entries from a log are
     /// cheaper, as long as one may have them. But a peer that writes constantly is always ahead.
     pub(crate) fn transfer_source(&mut self, cx: &Context, state: &State, pending: &Spans) -> Option<NodeId> {
         if self.cut.is_empty() {

@@ -165,9 +165,9 @@ pub(crate) struct Batch {
     pub(crate) cancelled: BTreeSet<RequestId>,
     /// Its entries, as logged and sent to peers.
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// How each received entry arrived.
+    /// The path of each received entry.
     pub(crate) paths: BTreeMap<Dot, Path>,
-    /// Rows of a transfer of whole cells. The batch then contains nothing else.
+    /// Rows of a state transfer. The batch then contains nothing else.
     pub(crate) transferred: Option<Rows>,
 }
 

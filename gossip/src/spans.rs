@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_one_run_and_ends_do_not_overflow() {
+    fn adjacent_dots_form_one_run_without_overflow() {
         let mut spans = Spans::default();
         spans.extend([1, 3, 2, u64::MAX, u64::MAX - 1].map(|counter| Dot { replica: replica(1), counter }));
         assert_eq!(spans.runs(), 2);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_runs_are_noticed() {
+    fn malformed_runs_have_no_dot_count() {
         let bad = |runs: &[(u64, u64)]| Spans([(replica(1), runs.iter().copied().collect())].into()).dots();
         assert_eq!(bad(&[(1, 4), (5, 6)]), Some(6));
         assert_eq!(bad(&[(3, 2)]), None);

@@ -1,4 +1,4 @@
-//! What this node knows: its replica, the members, and what each connected peer holds. All parts read it. The
+//! The shared state: this node's replica, the members, and the clock of each connected peer. All parts read it. The
 //! parts that may change it take it as `&mut State`.
 
 use crate::Spans;
@@ -90,7 +90,7 @@ impl State {
         Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
     }
 
-    /// Whether a running transfer of whole cells covers an entry, which is then neither requested nor accepted.
+    /// Whether a running state transfer covers an entry, which is then neither requested nor accepted.
     pub(crate) fn is_in_transfer(&self, dot: Dot) -> bool {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
@@ -100,7 +100,7 @@ impl State {
     pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
         let mut spans = Spans::default();
         let mut remaining = max as u64;
-        // Entries covered by a running cell transfer aren't requested.
+        // Entries covered by a running state transfer aren't requested.
         let with_transfer = self.replica.session().map(|session| {
             let mut clock = self.replica.clock().clone();
             clock.merge(&session.clock);
@@ -194,7 +194,7 @@ impl State {
         member.or_else(|| self.peers.get(&node).map(Peer::role))
     }
 
-    /// Whether whole cells are accepted from a peer: they have the same effect as writes.
+    /// Whether a state transfer is accepted from a peer: it has the same effect as writes.
     pub(crate) fn may_send_cells(&self, peer: NodeId) -> bool {
         self.role_of(peer).is_none_or(Role::may_write)
     }
@@ -229,7 +229,7 @@ impl State {
         self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, _)| self.is_alive(*id))
     }
 
-    /// Leaves a connected peer alone until then.
+    /// Sends a connected peer no requests until then.
     pub(crate) fn back_off(&mut self, id: NodeId, until: Moment) {
         if self.peers.contains_key(&id) {
             self.backoffs.insert(id, until);
@@ -248,12 +248,12 @@ impl State {
         self.backoffs.contains_key(&id)
     }
 
-    /// Whether whole cells may be requested from a peer now.
+    /// Whether a state transfer may be requested from a peer now.
     pub(crate) fn can_serve_cells(&self, id: NodeId) -> bool {
         self.peers.contains_key(&id) && !self.is_backed_off(id) && self.may_send_cells(id)
     }
 
-    /// Peers from which whole cells may be requested. Those come first that are least likely to leave cells out: admins, and
+    /// Peers from which a state transfer may be requested, the least likely to omit cells first: admins, and
     /// then peers whose last state another peer has too.
     pub(crate) fn transfer_sources(&self) -> Vec<(NodeId, &Peer)> {
         let state = |peer: &Peer| peer.summary().map(|summary| summary.both());
@@ -299,10 +299,10 @@ impl State {
         }
     }
 
-    /// A peer covers `clock`, as acknowledged or promised.
+    /// A peer covers `clock`, by an acknowledgement or a transfer context.
     ///
     /// # Errors
-    /// If it can't.
+    /// If the clock covers writes that this node never made.
     pub(crate) fn acknowledged(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
         self.check_clock(from, clock)?;
         if let Some(peer) = self.peers.get_mut(&from) {
@@ -393,7 +393,7 @@ impl State {
         dot.replica.node == member || self.acknowledged.covers(member, self.peers.get(&member), dot)
     }
 
-    /// What a member had acknowledged at the end of its last connection.
+    /// A member's acknowledged clock at the end of its last connection.
     pub(crate) fn last_clock(&self, member: NodeId) -> Option<&Clock> {
         self.acknowledged.last(member)
     }
@@ -453,7 +453,7 @@ impl State {
     }
 
     /// Drops the reset markers (floors) of replicas that can't add to a reset counter any more: this node, or the
-    /// current process life of a peer that holds exactly our state. Markers of earlier process lives stay, because a
+    /// current generation of a peer that holds exactly our state. Markers of earlier generations stay, because a
     /// member that was away for long may still hold their writes.
     fn drop_floors(&mut self) {
         if !self.replica.has_floors() {

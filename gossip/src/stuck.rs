@@ -5,8 +5,8 @@
 //! writes in them that either side still lacks are counted once per round. Progress means that this count falls. At
 //! zero, the clocks are recorded again.
 //!
-//! Progress that this count can't show also counts: whole cells that arrive on either side, and a peer whose summaries
-//! follow our own recent clocks. Nothing but whole cells counts while equal clocks have unequal states.
+//! Progress that this count can't show also counts: transferred cells that arrive on either side, and a peer whose summaries
+//! follow our own recent clocks. Only transferred cells count while equal clocks have unequal states.
 
 use crate::Event;
 use crate::context::Context;

@@ -1,4 +1,4 @@
-//! Summaries: when to tell the peers which state this node holds.
+//! Summaries: when to send the digests of our state to the peers.
 
 use crate::context::Context;
 use crate::state::State;

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Time-out for answers, which come from memory.
+/// Timeout for answers, which come from memory.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a write arrived at one member, by that member's clock.
+/// The arrival of a write at one member, by that member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     /// The path.
@@ -30,7 +30,7 @@ pub struct Arrival {
 /// One member's answer about a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceStatus {
-    /// It arrived like this.
+    /// The member has a record of the write's arrival.
     Arrived(Arrival),
     /// The member has applied the write, but has no record of its arrival any more.
     Forgotten,
@@ -67,7 +67,7 @@ pub enum TraceError {
     #[error("no write to it is remembered: the last {TRACED_WRITES_MAX} are, since this daemon started")]
     Unknown,
     /// Too many open traces.
-    #[error("{TRACES_OPEN_MAX} traces are being drawn already")]
+    #[error("{TRACES_OPEN_MAX} traces are running already")]
     Busy,
 }
 

@@ -1,8 +1,8 @@
 //! Clients that wait until other members hold their write durably.
 //!
-//! A wait counts the members at the time of its answer, online or not. It ends when it is met, or at the client's timeout. Without
-//! a timeout it also ends when the online members can't meet it, as soon as they have confirmed the write: then the answer names
-//! exactly the offline members.
+//! A wait counts the members at the time of its answer, online or not. It ends when it is met, or at the client's
+//! timeout. Without a timeout it also ends when the online members can't meet it, as soon as they have confirmed the
+//! write: then the answer names exactly the offline members.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -31,7 +31,8 @@ struct OpenWait {
     confirmed: BTreeSet<NodeId>,
     /// The online members that haven't.
     expected: BTreeSet<NodeId>,
-    /// For [`Wait::Online`]: the members that were online at the start and haven't confirmed. `None` before the member list is known.
+    /// For [`Wait::Online`]: the members that were online at the start and haven't confirmed. `None` before the member
+    /// list is known.
     required: Option<BTreeSet<NodeId>>,
     /// Whether the client gave no timeout and the online members can't meet the wait.
     ends_early: bool,

@@ -1,15 +1,16 @@
-//! The roll: all evictions and leaves of an overlay, and the grants that admins have signed for nodes that are members already.
+//! The access list: all evictions and leaves of an overlay, and the grants that admins have signed for nodes that are
+//! members already.
 //!
-//! Every member holds the same roll. It only grows and is merged by union, so its notices may arrive in any order. Ordinary
-//! grants are not in it: each member shows its own ([`Grant`]).
+//! Every member holds the same access list. It only grows and is merged by union, so its changes may arrive in any
+//! order. Ordinary grants are not in it: each member presents its own ([`Grant`]).
 //!
-//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin appointed has rank 2,
-//! and so on; other members stand below all admins. The roll is read from the top down. An eviction counts if its signer's own
-//! grant still does, and it voids every grant that places its subject *below the signer*. A grant counts if no admin behind it
-//! is evicted like this, and its subject isn't either.
+//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin appointed has
+//! rank 2, and so on; other members stand below all admins. The access list is read from the top down. An eviction
+//! counts if its signer's own grant still does, and it voids every grant that places its subject *below the signer*. A
+//! grant counts if no admin behind it is evicted like this, and its subject isn't either.
 //!
 //! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't
-//! evict the admins above it or beside it. `verify/model/src/list.rs` checks this rule for every small set of notices.
+//! evict the admins above it or beside it. `verify/model/src/list.rs` checks this rule for every small set of changes.
 //!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
@@ -31,7 +32,7 @@ use std::sync::Arc;
 pub enum AccessChange {
     /// The member is evicted, or has left.
     Removal(Removal),
-    /// The member has this grant beside the one that it shows.
+    /// The member has this grant besides the one that it presents.
     Grant(Grant),
 }
 
@@ -68,8 +69,8 @@ impl AccessChange {
         }
     }
 
-    /// The order in which the roll keeps notices if there are too many: by the rank of the signer, and evictions before grants.
-    /// So a hostile admin can't crowd out what those above it have signed.
+    /// The order in which the access list keeps changes if there are too many: by the rank of the signer, and evictions
+    /// before grants. So a hostile admin can't displace changes that higher admins have signed.
     pub fn priority(&self) -> Priority {
         let (rank, is_grant) = match self {
             AccessChange::Removal(eviction) => (eviction.admins().count(), false),
@@ -81,7 +82,7 @@ impl AccessChange {
     }
 }
 
-/// The rank of a notice's signer, whether it is a grant, and its digest.
+/// The rank of a change's signer, whether it is a grant, and its digest.
 pub type Priority = (usize, bool, Digest);
 
 /// The evicted nodes, each with the rank of the highest admin that has evicted it.
@@ -101,7 +102,7 @@ impl<N: Ord + Copy> Evicted<N> {
         evictions.sort_by_key(|(admins, _)| admins.len());
         let mut evicted = Evicted::default();
         for (admins, node) in evictions {
-            // Only a higher admin voids a signer's grant, and what those have signed has been read.
+            // Only a higher admin voids a signer's grant, and evictions by higher admins were read earlier.
             if !evicted.breaks(&admins) {
                 evicted.0.entry(node).or_insert(admins.len());
             }
@@ -119,7 +120,7 @@ impl<N: Ord + Copy> Evicted<N> {
         (1..).zip(admins).any(|(rank, admin)| self.by(admin).is_some_and(|by| by < rank))
     }
 
-    /// Whether a grant of `node` counts, which these admins are behind. The last of them is `node` itself if it is an admin.
+    /// Whether a grant of `node` with this chain of admins counts. The last of them is `node` itself if it is an admin.
     pub fn allows(&self, admins: &[N], node: N) -> bool {
         !self.breaks(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
     }
@@ -134,7 +135,7 @@ pub enum Exclusion<'a> {
     Ended(&'a Grant),
 }
 
-/// The notices of an overlay, and what they mean.
+/// The signed changes of an overlay's membership, and the rights that follow from them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AccessList {
     changes: BTreeMap<Priority, Arc<AccessChange>>,
@@ -146,11 +147,11 @@ pub struct AccessList {
 }
 
 impl AccessList {
-    /// Adds notices, and returns those that are new. The roll holds at most [`LEAVES_MAX`] leaves and [`ACCESS_CHANGES_MAX`]
-    /// other notices.
+    /// Adds changes, and returns those that are new. The access list holds at most [`LEAVES_MAX`] leaves and
+    /// [`ACCESS_CHANGES_MAX`] other changes.
     ///
     /// # Errors
-    /// If a new notice isn't valid in `overlay`. None is added then.
+    /// If a new change isn't valid in `overlay`. None is added then.
     pub fn merge(
         &mut self,
         overlay: OverlayId,
@@ -163,7 +164,7 @@ impl AccessList {
         Ok(self.add(new))
     }
 
-    /// The roll of these notices, which were stored on disk. Those that aren't valid in `overlay` are left out.
+    /// The access list of these changes, which were stored on disk. Those that aren't valid in `overlay` are left out.
     pub fn recovered(overlay: OverlayId, changes: &[Arc<AccessChange>]) -> Self {
         let valid = changes.iter().filter(|change| change.verify(overlay).is_ok());
         let mut list = AccessList::default();
@@ -171,7 +172,7 @@ impl AccessList {
         list
     }
 
-    /// Of two leaves of one node, all members keep the one with the first place.
+    /// Of two leaves of one node, all members keep the one whose priority sorts first.
     fn is_new(&self, priority: &Priority, change: &AccessChange) -> bool {
         if change.is_leave() {
             self.leaves.get(&change.node()).is_none_or(|(known, _)| priority < known)
@@ -228,20 +229,20 @@ impl AccessList {
         grants_first(new.values()).cloned().collect()
     }
 
-    /// All notices, in the order in which they are sent.
+    /// All changes, in the order in which they are sent.
     pub fn changes(&self) -> impl Iterator<Item = &Arc<AccessChange>> {
         grants_first(self.changes.values()).chain(self.leaves.values().map(|(_, leave)| leave))
     }
 
     /// Whether the removal of every possible member would still fit. No new member is invited otherwise.
     pub fn has_capacity(&self) -> bool {
-        // An evicted admin's notices and invented members must not end all invites.
+        // An evicted admin's changes and invented members must not end all invites.
         let changes = self.changes.values().filter(|change| !self.is_void(change)).count();
         let leaves = self.leaves.values().filter(|(_, leave)| !self.is_void(leave)).count();
         changes + MEMBERS_MAX < ACCESS_CHANGES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
     }
 
-    /// Whether an admin behind a notice is evicted.
+    /// Whether an admin behind a change is evicted.
     fn is_void(&self, change: &AccessChange) -> bool {
         let admins: Vec<NodeId> = match change {
             AccessChange::Removal(eviction) => eviction.admins().collect(),
@@ -276,7 +277,7 @@ impl AccessList {
         })
     }
 
-    /// The digest of the notices.
+    /// The digest of the changes.
     pub fn digest(&self) -> Digest {
         let priorities = self.changes.keys().chain(self.leaves.values().map(|(priority, _)| priority));
         priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
@@ -287,13 +288,14 @@ impl AccessList {
         self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
     }
 
-    /// Whether no removal voids this grant, or another one of its subject in the roll. A guest's end is ignored.
+    /// Whether no removal voids this grant, or another one of its subject in the access list. A guest's end is ignored.
     pub fn admits(&self, presented: &Grant) -> bool {
         self.grants(presented).next().is_some()
     }
 
-    /// The grant that gives the subject of `presented` its rights at `now`: of its grants that are valid then, the one with the highest
-    /// role, and then the latest end. Every decision about a node's role is made here. `presented` must have been verified.
+    /// The grant that gives the subject of `presented` its rights at `now`: of its grants that are valid then, the one
+    /// with the highest role, and then the latest end. Every decision about a node's role is made here. `presented`
+    /// must have been verified.
     ///
     /// # Errors
     /// Why the node is no member at `now`.
@@ -309,7 +311,8 @@ impl AccessList {
         })
     }
 
-    /// The best grant of the subject of `presented`, whether it has ended or not. For a node's present role, see [`AccessList::rights`].
+    /// The best grant of the subject of `presented`, whether it has ended or not. For a node's present role, see
+    /// [`AccessList::rights`].
     ///
     /// # Errors
     /// The eviction or leave that voids them, if none counts.
@@ -319,13 +322,13 @@ impl AccessList {
             .ok_or_else(|| self.removal_behind(presented))
     }
 
-    /// The grants of the subject of `presented` that no removal voids, whether they have ended or not. `presented` comes last, so
-    /// `max_by_key` prefers it to an equally good one.
+    /// The grants of the subject of `presented` that no removal voids, whether they have ended or not. `presented`
+    /// comes last, so `max_by_key` prefers it to an equally good one.
     pub fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
         self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.counts(grant))
     }
 
-    /// The grants of a node that are in the roll, also void ones.
+    /// The grants of a node that are in the access list, also void ones.
     fn listed_grants<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Grant> + use<'a> {
         self.grants_of.get(node).into_iter().flatten().filter_map(|change| match &**change {
             AccessChange::Grant(grant) => Some(grant),
@@ -338,7 +341,8 @@ impl AccessList {
         self.listed_grants(&presented.node()).chain([presented]).any(|grant| grant.until().is_some())
     }
 
-    /// The nodes that have, or had, a grant to write in the roll. Their writes stay valid when that grant ends or is voided.
+    /// The nodes that have, or had, a grant to write in the access list. Their writes stay valid when that grant ends
+    /// or is voided.
     pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.grants_of
             .keys()
@@ -474,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn an_evicted_member_is_out_and_its_invitees_too_until_they_get_a_new_grant() {
+    fn evicting_an_admin_voids_its_invitees_until_they_get_a_new_grant() {
         let beta = grant(1, &founder(), 2, Role::Admin);
         let gamma = grant(2, &beta, 3, Role::Member);
         let out = evict(1, &founder(), 2);
@@ -500,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_evicted_admin_signs_does_not_count() {
+    fn evictions_signed_by_an_evicted_admin_are_void() {
         let beta = grant(1, &founder(), 2, Role::Admin);
         let member = grant(1, &founder(), 3, Role::Member);
         let by_thief = evict(2, &beta, 3);
@@ -519,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn the_better_grant_counts() {
+    fn the_grant_with_the_highest_role_and_latest_end_applies() {
         let until =
             |ms| Grant::by_admin(&key(1), &founder(), key(2).id(), Role::Member, Some(NOW.plus_ms(ms)));
         let [guest, longer] = [1, 2].map(|ms| until(ms).unwrap());
@@ -531,14 +535,14 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_may_have_a_notice_of_another_overlay() {
+    fn recovery_skips_changes_of_another_overlay() {
         let elsewhere = Removal::by_root(&key(9), key(1).id(), name(), NOW);
         let changes = [Arc::new(AccessChange::Removal(elsewhere)), evict(1, &founder(), 2)];
         assert_eq!(AccessList::recovered(overlay(), &changes), list(&[&changes[1]]));
     }
 
     #[test]
-    fn a_frame_with_a_forged_notice_adds_nothing() {
+    fn a_frame_with_a_forged_change_adds_nothing() {
         let root = key(9);
         let elsewhere = Removal::by_root(&root, key(1).id(), name(), NOW);
         let mut list = AccessList::default();

@@ -3,7 +3,7 @@
 //! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's grant. Admins sign
 //! all others, and each grant carries those of its signers up to the root, so that it can be verified alone. The transport
 //! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
-//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::Roll) decides which of them count.
+//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::AccessList) decides which of them count.
 //!
 //! **Grants don't expire**, except those of guests. An overlay has no server that could renew them: an end on an admin's grant
 //! would end the whole overlay on one day, and a machine that was founded, or is started, with a wrong clock would lock itself
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_by_the_root_and_one_by_an_admin_admit() {
+    fn grants_signed_by_the_root_or_an_admin_verify() {
         let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_appointed_admin_admits_and_no_other_member_does() {
+    fn only_admins_can_sign_grants() {
         let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn appointments_are_bounded() {
+    fn the_chain_of_admins_is_bounded() {
         let root = key(1);
         let mut own = Grant::by_root(&root, key(2).id(), Role::Admin);
         for n in 2..=RANK_MAX as u8 {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_guests_grant_ends() {
+    fn an_admins_grant_never_expires() {
         let (root, ada) = (key(1), key(2));
         let own = Grant::by_root(&root, ada.id(), Role::Admin);
         let end = Some(WallTime::from_unix_ms(1_800_000_000_000));

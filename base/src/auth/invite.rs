@@ -11,7 +11,7 @@
 //! The token has neither the inviter's key nor its own end. The inviter knows the end, and the secret proves the inviter:
 //! both sides of a join show a keyed hash over their two public keys ([`InviteKey`]), and the transport has proved these keys.
 //! A node that answers in the inviter's place has another key. It cannot make the inviter's proof, and the joiner's proof
-//! that it gets does not open the inviter's door.
+//! that it gets is not accepted by the inviter.
 
 use crate::address::{Address, Transport};
 use crate::codec;
@@ -34,7 +34,7 @@ const TOKEN_BYTES_MAX: usize = 2_048;
 /// The port that the shortest tokens leave out. It is a part of the format, whatever daemons listen on.
 const USUAL_PORT: u16 = 7171;
 
-/// The one-time secret of an invite: 80 random bits, which nothing can guess in an invite's life, online or offline.
+/// The one-time secret of an invite: 80 random bits, too many to guess before the invite expires, online or offline.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Secret([u8; 10]);
 
@@ -56,7 +56,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What an inviter keeps of an invite's secret, and what both sides prove to know.
+/// The key derived from an invite's secret. The inviter stores it, and both sides prove that they know it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct InviteKey([u8; 32]);
 
@@ -71,12 +71,12 @@ impl InviteKey {
         &self.0
     }
 
-    /// What `joiner` shows to `inviter`.
+    /// The proof that `joiner` sends to `inviter`.
     pub fn joiner_proof(&self, joiner: &NodeId, inviter: &NodeId) -> InviteProof {
         self.proof(b"joiner", joiner, inviter)
     }
 
-    /// What `inviter` answers `joiner` with.
+    /// The proof that `inviter` returns to `joiner`.
     pub fn inviter_proof(&self, joiner: &NodeId, inviter: &NodeId) -> InviteProof {
         self.proof(b"inviter", joiner, inviter)
     }
@@ -120,13 +120,13 @@ impl OverlayHint {
 /// Everything that a joiner needs to reach its inviter and be admitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invite {
-    /// What the inviter calls the overlay.
+    /// The inviter's name for the overlay.
     pub overlay_name: OverlayName,
-    /// Which overlay it is.
+    /// The start of the overlay's id.
     pub overlay: OverlayHint,
-    /// Good for as many joins as the inviter decided.
+    /// Valid for as many joins as the inviter allows.
     pub secret: Secret,
-    /// Where the inviter listens.
+    /// The inviter's addresses.
     pub addresses: Vec<Address>,
 }
 
@@ -141,63 +141,66 @@ impl Invite {
 struct Payload {
     secret: Secret,
     overlay: OverlayHint,
-    places: Places,
+    endpoints: Endpoints,
 }
 
-/// Where the inviter listens, in the fewest bytes that say it, because a person may have to type them.
+/// The inviter's addresses in their shortest encoding, because a person may have to type them.
 #[derive(Serialize, Deserialize)]
-enum Places {
+enum Endpoints {
     /// One IPv4 address, both transports on [`USUAL_PORT`].
     Usual(Ipv4Addr),
     /// Both transports on one port, in big-endian, of each address.
     OnePort([u8; 2], Vec<IpAddr>),
     /// Anything else.
-    Any(Vec<Place>),
+    Any(Vec<Endpoint>),
 }
 
 #[derive(Serialize, Deserialize)]
-struct Place {
+struct Endpoint {
     socket: SocketAddr,
     tcp: bool,
     quic: bool,
 }
 
-impl Places {
+impl Endpoints {
     fn of(addresses: &[Address]) -> Self {
-        let mut places: Vec<Place> = Vec::new();
+        let mut endpoints: Vec<Endpoint> = Vec::new();
         for address in addresses.iter().take(ADDRESSES_MAX) {
             let (tcp, quic) = (address.transport == Transport::Tcp, address.transport == Transport::Quic);
-            match places.iter_mut().find(|place| place.socket == address.socket) {
-                Some(place) => {
-                    place.tcp |= tcp;
-                    place.quic |= quic;
+            match endpoints.iter_mut().find(|endpoint| endpoint.socket == address.socket) {
+                Some(endpoint) => {
+                    endpoint.tcp |= tcp;
+                    endpoint.quic |= quic;
                 }
-                None => places.push(Place { socket: address.socket, tcp, quic }),
+                None => endpoints.push(Endpoint { socket: address.socket, tcp, quic }),
             }
         }
-        let Some(port) = places.first().map(|place| place.socket.port()) else { return Places::Any(places) };
-        if places.iter().any(|place| !place.tcp || !place.quic || place.socket.port() != port) {
-            return Places::Any(places);
+        let Some(port) = endpoints.first().map(|endpoint| endpoint.socket.port()) else {
+            return Endpoints::Any(endpoints);
+        };
+        if endpoints.iter().any(|endpoint| !endpoint.tcp || !endpoint.quic || endpoint.socket.port() != port)
+        {
+            return Endpoints::Any(endpoints);
         }
-        let ips: Vec<IpAddr> = places.iter().map(|place| place.socket.ip()).collect();
+        let ips: Vec<IpAddr> = endpoints.iter().map(|endpoint| endpoint.socket.ip()).collect();
         match ips[..] {
-            [IpAddr::V4(ip)] if port == USUAL_PORT => Places::Usual(ip),
-            _ => Places::OnePort(port.to_be_bytes(), ips),
+            [IpAddr::V4(ip)] if port == USUAL_PORT => Endpoints::Usual(ip),
+            _ => Endpoints::OnePort(port.to_be_bytes(), ips),
         }
     }
 
     /// The addresses; `None` if there are more than an inviter may list.
     fn addresses(self) -> Option<Vec<Address>> {
-        let both = |ip, port| Place { socket: SocketAddr::new(ip, port), tcp: true, quic: true };
-        let places = match self {
-            Places::Usual(ip) => vec![both(ip.into(), USUAL_PORT)],
-            Places::OnePort(port, ips) => {
+        let both = |ip, port| Endpoint { socket: SocketAddr::new(ip, port), tcp: true, quic: true };
+        let endpoints = match self {
+            Endpoints::Usual(ip) => vec![both(ip.into(), USUAL_PORT)],
+            Endpoints::OnePort(port, ips) => {
                 ips.into_iter().map(|ip| both(ip, u16::from_be_bytes(port))).collect()
             }
-            Places::Any(places) => places,
+            Endpoints::Any(endpoints) => endpoints,
         };
         let mut addresses = Vec::new();
-        for Place { socket, tcp, quic } in places {
+        for Endpoint { socket, tcp, quic } in endpoints {
             addresses.extend(tcp.then(|| Address::new(Transport::Tcp, socket)));
             addresses.extend(quic.then(|| Address::new(Transport::Quic, socket)));
         }
@@ -222,7 +225,7 @@ pub enum InviteError {
 impl fmt::Display for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let payload =
-            Payload { secret: self.secret, overlay: self.overlay, places: Places::of(&self.addresses) };
+            Payload { secret: self.secret, overlay: self.overlay, endpoints: Endpoints::of(&self.addresses) };
         let bytes = codec::encode(&payload);
         let mut text = base32(&bytes);
         text.push_str(&checksum(self.overlay_name.as_str(), &text));
@@ -239,7 +242,7 @@ impl FromStr for Invite {
         if s.len() > TOKEN_BYTES_MAX {
             return Err(InviteError::NotAToken);
         }
-        let text = as_sent(s);
+        let text = clean_up(s);
         // Dashes do not matter, but for the first, which ends the overlay's name.
         let (head, body) = text.split_once('-').unwrap_or((&text, ""));
         let Some(name) = head.strip_prefix(PREFIX) else {
@@ -249,7 +252,7 @@ impl FromStr for Invite {
             return Err(InviteError::Mistyped);
         }
         let overlay_name: OverlayName = name.parse().map_err(|_| InviteError::NotAToken)?;
-        let text: String = body.chars().filter(|c| *c != '-').map(normal).collect();
+        let text: String = body.chars().filter(|c| *c != '-').map(normalize).collect();
         // All ASCII, or there is no character boundary to trust below.
         if !text.is_ascii() || text.len() <= CHECKSUM_CHARS {
             return Err(InviteError::Mistyped);
@@ -259,16 +262,16 @@ impl FromStr for Invite {
             return Err(InviteError::Mistyped);
         }
         let bytes = unbase32(text).ok_or(InviteError::Mistyped)?;
-        let Payload { secret, overlay, places } =
+        let Payload { secret, overlay, endpoints } =
             codec::decode::<TOKEN_BYTES_MAX, _>(&bytes).map_err(|_| InviteError::Mistyped)?;
-        let addresses = places.addresses().ok_or(InviteError::Mistyped)?;
+        let addresses = endpoints.addresses().ok_or(InviteError::Mistyped)?;
         Ok(Invite { overlay_name, overlay, secret, addresses })
     }
 }
 
-/// The token as it was sent, in lower case: without what terminals, mail programs and chats put around and into it. That is
-/// line breaks, quotation marks of either kind, invisible characters, dashes of other lengths, and the command before the token.
-fn as_sent(text: &str) -> String {
+/// The token in lower case, without the additions of terminals, mail programs and chats: line breaks, quotation marks
+/// of either kind, invisible characters, dashes of other lengths, and the command before the token.
+fn clean_up(text: &str) -> String {
     let is_dash = |c: char| c == '-' || ('\u{2010}'..='\u{2015}').contains(&c) || "−﹣－".contains(c);
     let kept = text.chars().filter_map(|c| match c {
         dash if is_dash(dash) => Some('-'),
@@ -286,8 +289,8 @@ fn has_version(text: &str) -> bool {
     text.strip_prefix("cw").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// What people type for what was printed: lower case, and the letters that Crockford reads as digits.
-pub(super) fn normal(c: char) -> char {
+/// Maps a typed character to the alphabet: upper case, and O, I and L as digits.
+pub(super) fn normalize(c: char) -> char {
     match c.to_ascii_uppercase() {
         'O' => '0',
         'I' | 'L' => '1',
@@ -374,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn every_set_of_addresses_survives() {
+    fn a_token_round_trips_any_addresses() {
         for addresses in [
             at(&[]),
             at(&["/ip4/10.0.0.1/tcp/9"]),
@@ -392,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_good_between_two_nodes_in_one_direction() {
+    fn a_proof_is_valid_between_two_nodes_in_one_direction() {
         let key = Secret::from_bytes([5; 10]).key();
         let (joiner, inviter, other) = (id(1), id(2), id(3));
         let shown = key.joiner_proof(&joiner, &inviter);
@@ -415,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_token_is_told_apart_from_a_mistyped_one() {
+    fn errors_distinguish_other_text_from_a_mistyped_token() {
         let token = invite().to_string();
         assert_eq!("hello".parse::<Invite>(), Err(InviteError::NotAToken));
         assert_eq!("".parse::<Invite>(), Err(InviteError::NotAToken));
@@ -429,7 +432,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_wrong_character_is_noticed(at in 8usize..47, to in 0usize..32) {
+        fn one_wrong_character_fails_the_checksum(at in 8usize..47, to in 0usize..32) {
             let token = invite().to_string();
             let at = at % token.len();
             prop_assume!(at > 8 && token.as_bytes()[at] != b'-' && token.as_bytes()[at] != ALPHABET[to]);

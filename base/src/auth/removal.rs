@@ -7,7 +7,8 @@ use crate::name::Name;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 
-/// A signed statement that a node is out of the overlay for good. Its signer is an admin, the root, or the node itself: a *leave*.
+/// A signed statement that a node is permanently out of the overlay. It is an *eviction* if an admin or the root signed
+/// it, and a *leave* if the node itself did.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Removal {
     node: NodeId,
@@ -65,12 +66,12 @@ impl Removal {
         bytes
     }
 
-    /// The evicted node.
+    /// The removed node.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The name of the evicted node.
+    /// The name of the removed node.
     pub fn name(&self) -> &Name {
         &self.name
     }

@@ -1,4 +1,4 @@
-//! What a grant lets its node do.
+//! Roles: the permissions that a grant gives its node.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -2,7 +2,7 @@
 //!
 //! `cwroot`, then 14 groups of four characters: the secret in Crockford's base32 and a checksum.
 
-use super::invite::{CHECKSUM_CHARS, base32, checksum, normal, unbase32};
+use super::invite::{CHECKSUM_CHARS, base32, checksum, normalize, unbase32};
 use crate::identity::Keypair;
 use std::fmt;
 use std::str::FromStr;
@@ -43,7 +43,7 @@ impl FromStr for RootCode {
         if !head.eq_ignore_ascii_case(PREFIX) || !body.is_ascii() || body.len() <= CHECKSUM_CHARS {
             return Err(RootCodeError::NotACode);
         }
-        let body: String = body.chars().map(normal).collect();
+        let body: String = body.chars().map(normalize).collect();
         let (secret, sum) = body.split_at(body.len() - CHECKSUM_CHARS);
         let secret = (checksum(PREFIX, secret) == sum).then(|| unbase32(secret)).flatten();
         let secret =
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_root_code_survives_paper() {
+    fn a_retyped_root_code_parses_and_a_mistyped_one_is_refused() {
         let root = Keypair::from_secret([7; 32]);
         let code = RootCode(root.clone()).to_string();
         assert_eq!(code.len(), PREFIX.len() + 14 * 5);

@@ -1,4 +1,4 @@
-//! Wire encoding of clocks, for `serde(with)`: each node once, with generations as differences, so that a process life
+//! Wire encoding of clocks, for `serde(with)`: each node once, with generations as differences, so that a generation
 //! takes about 13 bytes instead of 45.
 
 use super::track::Track;

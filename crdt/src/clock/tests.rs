@@ -69,7 +69,7 @@ fn gaps_are_explicit_and_close() {
 }
 
 #[test]
-fn lives_that_are_over_are_small() {
+fn finished_generations_take_few_bytes() {
     assert_eq!(size_of::<(Generation, Track)>(), 24);
     let mut clock = Clock::new();
     let of =
@@ -88,7 +88,7 @@ fn lives_that_are_over_are_small() {
 }
 
 #[test]
-fn a_writer_in_one_clock_does_not_copy_the_others_of_another() {
+fn an_insert_copies_only_the_writers_part_of_a_shared_clock() {
     let mut clock = clock_of(&[(1, 1), (2, 1), (3, 1)]);
     let peer = clock.clone();
     clock.insert(Dot::new(replica_id(2), 2));
@@ -105,7 +105,7 @@ fn counter_zero_names_no_write() {
 }
 
 #[test]
-fn what_others_lack_comes_as_ranges() {
+fn minus_returns_the_missing_dots_as_ranges() {
     let ours = clock_of(&[(1, 1), (1, 2), (1, 3), (1, 4), (1, 8), (1, 9), (2, 3)]);
     let theirs = clock_of(&[(1, 2), (1, 9), (1, 10), (3, 1)]);
     let lacking: Vec<_> = ours.minus(&theirs).collect();
@@ -119,7 +119,7 @@ fn what_others_lack_comes_as_ranges() {
 }
 
 #[test]
-fn what_is_decoded_is_normal_bounded_and_possible() {
+fn decoding_normalises_and_bounds_a_clock() {
     let id = replica_id(1);
     let unsorted =
         vec![(replica_id(2), 1_u64, vec![]), (id, 2, vec![(0_u64, 1_u64), (1, 1)]), (id, 0, vec![(0, 5)])];
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn the_order_of_insertion_does_not_show(dots in btree_set(1_u64..40, 0..30), at in any::<prop::sample::Index>()) {
+    fn a_clock_is_independent_of_the_order_of_insertion(dots in btree_set(1_u64..40, 0..30), at in any::<prop::sample::Index>()) {
         let ascending: Vec<_> = dots.iter().map(|&c| (1, c)).collect();
         let mut turned = ascending.clone();
         if !turned.is_empty() {
@@ -198,7 +198,7 @@ proptest! {
     }
 }
 
-/// Twelve replicas: three nodes with four process lives each, one of them with the highest possible generation.
+/// Twelve replicas: three nodes with four generations each, one of them with the highest possible generation.
 fn nth_replica(n: u8) -> ReplicaId {
     let generations = [1, 2, 1 << 40, u64::MAX];
     let node = NodeId::from_bytes([n / 4 + 1; 32]);
@@ -226,7 +226,7 @@ fn is_normal(clock: &Clock) -> bool {
 
 proptest! {
     #[test]
-    fn a_clock_of_many_lives_is_a_set_of_dots_in_one_form(
+    fn a_clock_of_many_generations_is_a_canonical_set_of_dots(
         dots in vec((0_u8..12, 1_u64..12), 0..60),
         others in vec((0_u8..12, 1_u64..12), 0..60),
         picks in btree_set(0_u8..12, 0..12),

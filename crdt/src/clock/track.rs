@@ -1,4 +1,4 @@
-//! The covered writes of one process life in a clock.
+//! The covered writes of one generation in a clock.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 /// The covered counters of one replica: `1..=base`, and islands above. No island is adjacent to the base or to another
 /// one, so equal sets have equal representations.
 ///
-/// Nearly all process lives are finished and have no gaps, so the islands are allocated separately: 16 bytes without.
+/// Nearly all generations are finished and have no gaps, so the islands are allocated separately: 16 bytes without.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Track {
     base: u64,

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A lease that came into a cell or went from it.
+/// A lease that was added to a cell or removed from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaseChange {
     pub(super) dot: Dot,
@@ -19,26 +19,26 @@ pub(crate) struct LeaseChange {
     pub(super) is_added: bool,
 }
 
-/// All leases of a replica, and what decides which of them are over.
+/// All leases of a replica, with the time and the live members that decide which are over.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaseIndex {
     /// This replica's clock, in milliseconds since 1970; zero until it is known.
     now: u64,
     uptime: Uptime,
-    /// The process life of each node that is a member.
+    /// The generation of each node that is a member.
     present: BTreeMap<NodeId, Generation>,
     /// The leases with an end.
     ends: BTreeMap<Dot, End>,
-    /// The same leases in the order of their ends by the wall clock.
+    /// The leases of `ends`, sorted by their wall-clock end.
     until: BTreeSet<(u64, Dot)>,
-    /// The same leases in the order in which their ttl elapses, with their keys.
+    /// The leases of `ends` with their keys, sorted by when their ttl elapses.
     due: BTreeMap<(Uptime, Dot), Key>,
     /// Leases whose ttl has elapsed. They are deleted soon, so this is smaller and quicker to search than `ends`.
     elapsed: BTreeSet<Dot>,
-    /// Leases that last as long as a process life, with their keys.
+    /// Ephemeral leases, with their keys.
     ephemeral: BTreeMap<Dot, Key>,
-    /// Keys whose visible content may differ from what the changes of entries and whole cells have described, each with
-    /// its content before entries that may have removed more than their change says.
+    /// Keys whose visible content may differ from what the reported changes describe, each with its content before
+    /// entries that removed hidden values.
     visibility_changes: BTreeMap<Key, Vec<Read>>,
 }
 
@@ -145,7 +145,7 @@ impl LeaseIndex {
         }
     }
 
-    /// Notes a key as toggled, and returns the list of its earlier contents.
+    /// Records that a key's visibility may have changed, and returns the list of its earlier contents.
     pub(crate) fn note_visibility_change(&mut self, key: &Key) -> &mut Vec<Read> {
         self.visibility_changes.entry(key.clone()).or_default()
     }
@@ -154,7 +154,7 @@ impl LeaseIndex {
         std::mem::take(&mut self.visibility_changes)
     }
 
-    /// Whether a process life is that of a present member.
+    /// Whether a generation is that of a present member.
     pub(crate) fn is_present(&self, writer: ReplicaId) -> bool {
         self.present.get(&writer.node) == Some(&writer.generation)
     }
@@ -171,8 +171,8 @@ impl LeaseIndex {
         cell.leases().filter(|(dot, lease)| self.is_over(*dot, *lease)).map(|(dot, _)| dot).collect()
     }
 
-    /// The dots of a cell that one write may delete along with `dot`, whose lease is over for good: those with an elapsed ttl,
-    /// and, if `dot` has ended with its process life, those that are bound to the same life.
+    /// The dots of a cell that one write may delete along with `dot`, whose lease is permanently over: those with an
+    /// elapsed ttl, and, if `dot` has ended with its generation, those that are bound to the same generation.
     pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
         let writer = self
             .ephemeral
@@ -193,12 +193,12 @@ impl LeaseIndex {
         due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
     }
 
-    /// What of a cell is shown.
+    /// A cell without its hidden dots.
     pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
         without_leased(key, cell, |dot, lease| self.is_over(dot, lease))
     }
 
-    /// The same, without what lasts only as long as a process life.
+    /// A cell without its hidden dots and ephemeral values.
     pub(crate) fn visible_durable<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
         without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_over(dot, lease))
     }
@@ -258,5 +258,5 @@ fn without_leased<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> 
     if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }
 }
 
-/// Before every dot that a write has.
+/// Sorts before every valid dot.
 const FIRST: Dot = Dot::new(ReplicaId::ZERO, 0);

@@ -85,7 +85,7 @@ pub enum OpError {
         len: usize,
     },
     /// Increments and removals can't have a lease.
-    #[error("`{key}` cannot be written so for a time: only a value, an element or a flag can")]
+    #[error("`{key}` cannot expire after this operation: only a value, an element or a flag can")]
     NotLeasable {
         /// The key.
         key: Key,

@@ -1,4 +1,4 @@
-//! Whole cells: a list of keys, each followed by its parts.
+//! Slices: a list of keys, each followed by its parts.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::transfer::CELL_HEAD_BYTES;

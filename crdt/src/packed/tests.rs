@@ -191,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_are_refused_or_read_the_same_again(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8], 0..80)) {
+    fn hostile_bytes_are_refused_or_round_trip(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8], 0..80)) {
         fn try_as<T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug>(
             bytes: &[u8],
         ) -> Result<(), TestCaseError> {
@@ -266,7 +266,7 @@ fn shared_data_is_encoded_once() {
 
 /// A repetitive frame isn't decoded into more than a correct sender could have meant.
 #[test]
-fn small_bytes_do_not_become_a_large_message() {
+fn a_small_frame_does_not_decode_into_a_large_message() {
     let table: WireTable = vec![(NodeId::from_bytes([1; 32]), vec![1])];
     let flags = |count: usize| {
         // A key, and flags of three bytes: variant, first name, counter increased by one.

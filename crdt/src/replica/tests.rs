@@ -19,8 +19,8 @@ fn busy() -> Replica {
     ] {
         world.write(0, op).unwrap();
     }
-    world.write(1, set("doomed", "x")).unwrap();
-    let gone = world.write(1, delete("doomed", None)).unwrap();
+    world.write(1, set("removed early", "x")).unwrap();
+    let gone = world.write(1, delete("removed early", None)).unwrap();
     let mut replica = world.replicas.remove(0);
     replica.stage_remote((*gone).clone(), NOON);
     replica.commit();
@@ -42,7 +42,7 @@ fn a_consistent_replica_has_no_fault() {
 }
 
 #[test]
-fn a_clock_that_covers_too_little_is_found() {
+fn the_audit_finds_a_clock_that_covers_too_little() {
     let found = faults(|replica| replica.clock = replica.clock.only([replica_id(2)]));
     assert!(found.contains(&Fault::Clock), "{found:?}");
     let first = replica_id(1);
@@ -53,18 +53,18 @@ fn a_clock_that_covers_too_little_is_found() {
 }
 
 #[test]
-fn a_clock_that_covers_too_much_is_found() {
+fn the_audit_finds_a_clock_that_covers_too_much() {
     let dot = Dot::new(replica_id(2), 1);
     let found = faults(|replica| {
         replica.clock.insert(dot);
         replica.clock_digest = OnceLock::new();
     });
-    assert_eq!(found, [Fault::StalePendingRemoval { key: key("doomed"), dot }]);
+    assert_eq!(found, [Fault::StalePendingRemoval { key: key("removed early"), dot }]);
 }
 
 /// A removed value has returned, and all digests match.
 #[test]
-fn a_returned_value_is_found() {
+fn the_audit_finds_a_resurrected_value() {
     let mut before = World::new(2);
     before.write(0, set("k", "v")).unwrap();
     let old = before.replicas[0].cells.parts_of(&key("k")).next().unwrap();
@@ -77,7 +77,7 @@ fn a_returned_value_is_found() {
 }
 
 #[test]
-fn process_lives_are_bounded_and_a_present_member_still_writes() {
+fn generations_are_bounded_and_a_present_member_still_writes() {
     let mut replica = Replica::new(replica_id(2));
     let replica_of = |node: u8, generation: usize| {
         let generation = Generation::new(generation as u64 + 1);
@@ -99,9 +99,9 @@ fn process_lives_are_bounded_and_a_present_member_still_writes() {
     let full = Staged::Refused(Refusal::TooManyGenerations);
     assert_eq!(offer(&mut replica, replica_of(1, GENERATIONS_MAX), 1), full);
     assert!(!replica.can_accept(Dot::new(replica_of(1, GENERATIONS_MAX), 1)));
-    assert_eq!(offer(&mut replica, replica_of(4, 1), 1), full, "and so is any other unknown life");
-    assert_eq!(offer(&mut replica, replica_of(1, 1), 2), Staged::New, "a known life goes on");
-    // The member's signed record names its life.
+    assert_eq!(offer(&mut replica, replica_of(4, 1), 1), full, "and so is any other unknown generation");
+    assert_eq!(offer(&mut replica, replica_of(1, 1), 2), Staged::New, "a known generation continues");
+    // The member's signed record names its generation.
     replica.set_present(replica_of(1, GENERATIONS_MAX).node, Some(replica_of(1, GENERATIONS_MAX).generation));
     assert_eq!(offer(&mut replica, replica_of(1, GENERATIONS_MAX), 1), Staged::New);
     replica.stage_local(&[set("mine", "x")], NOON).unwrap();

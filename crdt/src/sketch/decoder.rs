@@ -86,7 +86,7 @@ impl Decoder {
     /// Takes several symbols.
     ///
     /// # Errors
-    /// Those of [`Decoder::push`]; the symbols before the one that fails are taken.
+    /// As for [`Decoder::push`]; the symbols before the one that fails are taken.
     pub fn extend<'a>(&mut self, theirs: impl IntoIterator<Item = &'a Symbol>) -> Result<(), SketchError> {
         theirs.into_iter().try_for_each(|symbol| self.push(symbol))
     }

@@ -144,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_next_index_is_the_least_that_is_far_enough(
+        fn the_next_index_matches_exact_arithmetic(
             index in prop_oneof![0_u64..100, 0..SKETCH_SYMBOLS_MAX as u64],
             // Any values, and those of the smallest and the largest fractions.
             random in (any::<u64>(), 0_u32..3).prop_map(|(random, edge)| match edge {

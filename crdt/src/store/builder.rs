@@ -31,7 +31,7 @@ impl CellStoreBuilder {
         (self.runs.into_iter().flatten(), self.derived, self.newest)
     }
 
-    /// Adds the cell of a key with all its parts. Each key may be added once, to one stock; fastest in key order.
+    /// Adds the cell of a key with all its parts. Each key may be added once, to one builder; fastest in key order.
     pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
         let mut cell = Cell::EMPTY;
         self.derived.alter(&key, &mut cell, |cell, delta| {
@@ -49,7 +49,7 @@ impl CellStoreBuilder {
         }
     }
 
-    /// Appends the cells of another stock.
+    /// Appends the cells of another builder.
     pub fn append(&mut self, mut further: CellStoreBuilder) {
         for CellStoreBuilder { runs, derived, .. } in [&mut *self, &mut further] {
             derived.index.settle();
@@ -79,7 +79,7 @@ impl From<Vec<(Key, Vec<Part>)>> for CellStoreBuilder {
     }
 }
 
-/// Stocks are equal if they have the same cells.
+/// Builders are equal if they have the same cells.
 impl PartialEq for CellStoreBuilder {
     fn eq(&self, other: &Self) -> bool {
         self.iter().collect::<BTreeMap<_, _>>() == other.iter().collect()

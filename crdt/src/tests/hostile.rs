@@ -87,7 +87,7 @@ fn impossible_entries_are_refused() {
 
 /// A replica that accepts it and writes to the key would name it as removed, in an entry that peers refuse.
 #[test]
-fn a_lease_of_no_write_is_refused() {
+fn a_lease_with_counter_zero_is_refused() {
     let replica = Replica::new(replica_id(2));
     let lease =
         Part::Lease { dot: Dot::new(replica_id(1), 0), lease: Lease::Until { unix_ms: 0, ttl_ms: 0 } };
@@ -96,7 +96,7 @@ fn a_lease_of_no_write_is_refused() {
 }
 
 #[test]
-fn entries_in_our_name_or_from_our_future_are_refused() {
+fn entries_that_use_or_remove_our_unused_dots_are_refused() {
     let ours = Entry { dot: Dot::new(replica_id(2), 9), ..entry(1, Effect::Delete) };
     assert_eq!(refusal(ours), Refusal::OwnReplicaId);
     let removed = Dots::from_iter([Dot::new(replica_id(2), 2)]);
@@ -131,7 +131,7 @@ fn skipped_dots_are_covered_and_not_used() {
     let context =
         TransferContext { clock: Clock::up_to(Dot::new(replica_id(2), far)), ..TransferContext::default() };
     assert_eq!(other.admit_context(&context, |_| true), Err(Refusal::TooFarAhead { counter: far }));
-    assert_eq!(other.admit_context(&context, |_| false), Ok(()), "a former life needs no more dots");
+    assert_eq!(other.admit_context(&context, |_| false), Ok(()), "a former generation needs no more dots");
 }
 
 /// Offers entries to a replica, then commits. Returns the number accepted, and the last refusal.
@@ -160,7 +160,7 @@ fn gaps_stay_bounded_and_close_from_below() {
     assert_eq!(replica.clock().gaps(), CLOCK_GAPS_MAX);
     assert!(!replica.can_accept(Dot::new(replica_id(1), u64::MAX)));
     assert!(matches!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (0, Some(_))));
-    // Each of these closes a gap or is adjacent to a covered dot, which frees room.
+    // Each of these closes a gap or is adjacent to a covered dot, which allows a new gap.
     assert_eq!(offer(&mut replica, [1, 5, 3].map(|n| entry(n, Effect::Delete))), (3, None));
     assert_eq!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (1, None));
     // Other writers aren't affected.
@@ -169,7 +169,7 @@ fn gaps_stay_bounded_and_close_from_below() {
 }
 
 #[test]
-fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
+fn pending_removals_are_bounded_and_further_entries_wait() {
     let dot = |counter| Dot::new(replica_id(3), counter);
     let delete = |n: u64| {
         let removed = (1..=1_000).map(|i| dot((n - 1) * 1_000 + i)).collect();
@@ -185,10 +185,10 @@ fn removed_dots_that_have_not_come_are_bounded_and_the_rest_waits_for_them() {
         "staged ones count"
     );
     assert_eq!(offer(&mut replica, [delete(fit + 1)]), (0, why), "and committed ones");
-    // The same dots under another key need additional markers.
+    // Removing these dots from another key needs additional markers.
     let elsewhere = Entry { key: key("elsewhere"), dot: Dot::new(replica_id(4), 1), ..delete(1) };
     assert!(matches!(offer(&mut replica, [elsewhere]), (0, Some(_))));
-    // An entry that removes nothing missing is accepted, and so are the waiting ones once there is room.
+    // An entry that removes nothing missing is accepted, and so are the waiting ones once they fit the limit.
     assert_eq!(offer(&mut replica, adds()), (1_000, None));
     assert_eq!(offer(&mut replica, [delete(fit + 1)]), (1, None));
     let mut in_order = Replica::new(replica_id(5));
@@ -209,7 +209,7 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
 /// Any entry that passes the check: removals of dots under other keys, of counters' dots, of dots that never arrive,
 /// contradictory runs and floors.
 fn any_entry() -> impl Strategy<Value = Entry> {
-    // What is further ahead depends on what has arrived.
+    // Whether higher counters are accepted depends on the order of arrival.
     let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];
     let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>()).prop_map(|(start, more, plus, minus)| Run {
         start,
@@ -240,7 +240,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 proptest! {
     /// Bytes from a peer or a damaged disk give an error, or an entry that is encoded as itself.
     #[test]
-    fn any_bytes_are_an_entry_or_refused(
+    fn any_bytes_decode_as_an_entry_or_are_refused(
         noise in vec(prop_oneof![any::<u8>(), 0..6_u8], 0..120),
         real in any_entry(),
         at: prop::sample::Index,

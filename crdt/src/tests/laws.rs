@@ -183,7 +183,7 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
     world.converge();
     let (one_by_one, rest) = world.replicas.split_at_mut(1);
     let (one_by_one, at_once) = (&mut one_by_one[0], &mut rest[0]);
-    // The same replica twice, so that both may write the same dots.
+    // Both replicas have one id, so that they write equal dots.
     let mut again = Replica::new(one_by_one.me());
     world.entries.iter().for_each(|e| assert!(again.recover((**e).clone())));
     *at_once = again;

@@ -19,7 +19,7 @@ fn elements(replica: &Replica) -> Vec<String> {
 }
 
 #[test]
-fn an_element_that_is_hidden_outlives_writes_to_others() {
+fn a_hidden_element_survives_writes_to_other_elements() {
     let mut world = World::new(2);
     let here = world.write(0, with_lease(Term::Ephemeral, add("s", "one"))).unwrap();
     let passing = world.write(0, with_lease(Term::Ms(1_000), add("s", "passing"))).unwrap();
@@ -66,7 +66,7 @@ fn hidden_elements_do_not_fill_a_set() {
 
 /// Otherwise it would write entries that peers refuse, and that it refuses itself after a restart, or delete nothing.
 #[test]
-fn a_write_over_much_hidden_content_is_still_acceptable() {
+fn a_write_over_many_hidden_dots_stays_within_entry_limits() {
     for thousands in [REMOVED_DOTS_MAX as u64 / 1_000 + 5, ENTRY_BYTES_MAX as u64 / 9_000 + 5] {
         let mut replica = Replica::new(replica_id(2));
         replica.begin_transfer(TransferContext::default());
@@ -92,7 +92,7 @@ fn a_write_over_much_hidden_content_is_still_acceptable() {
 }
 
 #[test]
-fn hidden_content_above_or_beneath_does_not_reappear() {
+fn hidden_parents_and_fields_do_not_reappear_after_a_write() {
     let mut world = World::new(2);
     for (leased, kept) in [("a", "a.f"), ("b.f", "b"), ("c.f.g", "c.f")] {
         let entry = world.write(0, with_lease(Term::Ephemeral, set(leased, "lent"))).unwrap();
@@ -141,8 +141,9 @@ proptest! {
         prop_assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
     }
 
-    /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a whole cell: it is shown for no
-    /// longer than its ttl, it may be deleted exactly when that has passed, and all replicas hold the same.
+    /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a state transfer: it
+    /// is shown for no longer than its ttl, it may be deleted exactly when that has passed, and all replicas hold the
+    /// same.
     #[test]
     fn wall_clocks_hide_a_lease_and_only_its_ttl_ends_it(
         ahead in prop_oneof![Just(0_i64), -10_000_i64..10_000, Just(200 * 24 * 3_600_000), Just(-3_600_000)],

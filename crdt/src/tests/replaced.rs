@@ -1,4 +1,4 @@
-//! What a malicious peer's cells would take away, as it is saved before.
+//! Values that a malicious peer's state transfer would remove are reported first.
 
 use super::world::*;
 use crate::{Dot, Extent, Hlc, Op, Part, Read, Replaced, Replica, Row, Run, Slice, Term, TransferContext};
@@ -13,7 +13,8 @@ fn replica(ops: &[Op]) -> Replica {
     world.replicas.swap_remove(0)
 }
 
-/// What would be lost if a peer that covers everything claimed that `k` consists of these parts, and its fields of none.
+/// The values that would be lost if a peer that covers everything claimed that `k` consists of these parts, and its
+/// fields of none.
 fn lost(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
     clock.insert(later());
@@ -32,7 +33,7 @@ fn later() -> Dot {
 }
 
 #[test]
-fn a_value_that_an_invented_one_overwrites_is_saved() {
+fn a_value_overwritten_by_a_forged_one_is_saved() {
     for hlc in [Hlc::new(NOON.unix_ms() + 2, 0), Hlc::new(u64::MAX, 0)] {
         let mut replica = replica(&[set("k", "v")]);
         let junk = Part::Sibling { dot: later(), hlc, value: value("junk") };
@@ -76,7 +77,7 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
 }
 
 #[test]
-fn what_lasts_as_long_as_a_process_leaves_the_rest_to_be_saved() {
+fn ephemeral_values_are_not_saved_but_others_are() {
     let for_life = with_lease(Term::Ephemeral, add("k", "passing"));
     let mut set_of_two = replica(&[add("k", "stays"), for_life.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();

@@ -81,7 +81,7 @@ fn a_write_beats_a_concurrent_delete() {
 }
 
 #[test]
-fn deletes_leave_nothing() {
+fn deletes_leave_no_tombstones() {
     let mut world = World::new(2);
     for i in 0..50 {
         world.write(0, set(&format!("app/{i}"), "x")).unwrap();
@@ -101,7 +101,7 @@ fn deletes_leave_nothing() {
 /// The reason not to cover removed dots: B removes A before A has arrived, and A had removed Z. If the clock already
 /// covered A, A would be dropped as a duplicate, and Z would stay for ever.
 #[test]
-fn removals_of_a_doomed_entry_are_applied() {
+fn an_entry_removed_before_arrival_still_applies_its_removals() {
     let mut world = World::new(3);
     let z = world.write(0, set("k", "z")).unwrap();
     let a = world.write(0, set("k", "a")).unwrap();
@@ -128,7 +128,7 @@ fn removals_of_a_doomed_entry_are_applied() {
 }
 
 #[test]
-fn a_doomed_entry_is_doomed_within_one_batch_too() {
+fn a_pending_removal_applies_within_one_batch() {
     let mut world = World::new(1);
     let a = world.write(0, set("k", "a")).unwrap();
     let gone = world.write(0, delete("k", None)).unwrap();
@@ -150,7 +150,7 @@ fn a_doomed_entry_is_doomed_within_one_batch_too() {
 }
 
 #[test]
-fn add_wins() {
+fn an_add_wins_over_a_concurrent_remove() {
     let mut world = World::new(2);
     world.write(0, add("s", "apple")).unwrap();
     world.converge();
@@ -167,7 +167,7 @@ fn add_wins() {
 }
 
 #[test]
-fn enable_wins() {
+fn an_enable_wins_over_a_concurrent_disable() {
     let mut world = World::new(2);
     let what = |world: &mut World, entry: &Arc<Entry>, at: usize| {
         let replica = &mut world.replicas[at];
@@ -358,7 +358,7 @@ fn a_write_removes_hidden_content() {
 }
 
 #[test]
-fn a_value_bound_to_a_process_life_is_visible_while_its_writer_is_a_member() {
+fn an_ephemeral_value_is_visible_while_its_writer_is_a_member() {
     let mut world = World::new(2);
     let entry = world.write(0, with_lease(Term::Ephemeral, set("k", "here"))).unwrap();
     let generation = entry.dot.replica.generation;
@@ -372,7 +372,7 @@ fn a_value_bound_to_a_process_life_is_visible_while_its_writer_is_a_member() {
     assert_eq!(at(&world, 1), None);
     let next = chinwag_base::Generation::new(generation.get() + 1);
     world.replicas[1].set_present(entry.dot.replica.node, Some(next));
-    assert_eq!(at(&world, 1), None, "another life of the same node");
+    assert_eq!(at(&world, 1), None, "another generation of the same node");
     let own = entry.dot.replica.node;
     world.replicas[0].set_present(own, None);
     assert_eq!(at(&world, 0).as_deref(), Some("here"), "this node is always present");
@@ -446,7 +446,7 @@ fn a_counter_refuses_to_overflow() {
 }
 
 #[test]
-fn another_type_is_an_error_here_and_a_conflict_from_elsewhere() {
+fn a_type_mismatch_is_an_error_locally_and_a_conflict_if_received() {
     let mut world = World::new(2);
     world.write(0, increment("k", 4)).unwrap();
     let error = world.write(0, set("k", "x")).unwrap_err();
@@ -564,7 +564,7 @@ fn a_list_of_keys_skips_the_fields_of_a_map_and_no_other_key() {
 }
 
 #[test]
-fn a_refused_batch_leaves_a_map_no_extra_room() {
+fn a_refused_batch_does_not_raise_a_maps_field_limit() {
     let mut replica = Replica::new(replica_id(1));
     let fields: Vec<_> = (1..MAP_FIELDS_MAX).map(|n| set(&format!("m.f{n}"), "x")).collect();
     replica.stage_local(&fields, NOON).unwrap();
@@ -577,7 +577,7 @@ fn a_refused_batch_leaves_a_map_no_extra_room() {
 }
 
 #[test]
-fn the_digest_tells_states_apart() {
+fn different_states_have_different_digests() {
     let digest = |ops: &[crate::Op]| {
         let mut replica = Replica::new(replica_id(1));
         replica.stage_local(ops, NOON).unwrap();
@@ -598,7 +598,7 @@ fn the_digest_tells_states_apart() {
 
 /// A failed batch withdraws its own writes, but not those staged before it under the same keys.
 #[test]
-fn a_failed_batch_leaves_what_was_staged_before_it() {
+fn a_failed_batch_keeps_earlier_staged_entries() {
     let mut replica = Replica::new(replica_id(1));
     let (first, _) = replica.stage_local(&[add("s", "a"), increment("n", 1)], NOON).unwrap();
     let spoiled = [remove("s", "a"), increment("n", 5), add("s", "b"), remove("s", "never there")];

@@ -1,4 +1,4 @@
-//! Whole cells have the same effect as the entries that led to them, even if the session is split, delayed, abandoned
+//! A state transfer has the same effect as the entries that led to the state, even if the session is split, delayed, abandoned
 //! or interrupted by a restart. And a checkpoint plus the later rows equals the original state.
 
 use super::laws::{counter, elements, every_kind, fields, flag, leased, register};
@@ -18,7 +18,7 @@ enum Step {
     Send(usize, usize, u64),
     /// Sender and receiver of the cells.
     Open(usize, usize),
-    /// The next slice of this size, from a replica that covers the promise.
+    /// The next slice of this size, from a replica that covers the context.
     Slice(usize, usize, usize),
     Break(usize),
     Checkpoint(usize),
@@ -275,7 +275,7 @@ fn session(to: &mut Replica, from: &Replica) {
     to.complete_transfer();
 }
 
-/// The reason for promises.
+/// Entries that a running transfer covers must be refused for this reason.
 #[test]
 fn a_late_entry_does_not_restore_a_removed_value() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
@@ -349,7 +349,7 @@ fn slices_of_any_size_contain_everything_once() {
 
 /// The effect of a lost row was present when a later session compared cells, so it wasn't sent again.
 #[test]
-fn a_session_after_a_lost_row_covers_nothing() {
+fn a_transfer_replayed_after_a_lost_row_does_not_extend_the_clock() {
     let mut world = World::new(2);
     let first = world.write(0, add("s", "first")).unwrap();
     let second = world.write(0, add("s", "second")).unwrap();
@@ -462,7 +462,7 @@ fn invalid_slices_are_refused() {
 
 /// Two replicas that differ in few of many cells each find these, and transfer nothing else.
 #[test]
-fn the_cells_that_differ_are_found_and_named() {
+fn sketches_find_exactly_the_differing_cells() {
     use crate::Decoder;
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     for i in 0..500 {
@@ -500,9 +500,9 @@ fn the_cells_that_differ_are_found_and_named() {
     assert!(a.audit().is_clean() && b.audit().is_clean());
 }
 
-/// A promise resets increments that are counted and covered here.
+/// A context resets increments that are counted and covered here.
 #[test]
-fn a_promised_floor_resets_a_run_that_is_covered_here() {
+fn a_floor_in_the_context_resets_a_covered_run() {
     let (mut a, mut b, mut c) =
         (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
     let counted = write(&mut a, increment("n", 5));
@@ -518,9 +518,9 @@ fn a_promised_floor_resets_a_run_that_is_covered_here() {
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }
 
-/// A promise also resets increments here if its sender covers the end of a run but not its beginning.
+/// A context also resets increments here if its sender covers the end of a run but not its beginning.
 #[test]
-fn a_floor_is_promised_unless_all_of_its_run_is_covered() {
+fn a_floor_is_in_the_context_unless_all_of_its_run_is_covered() {
     let (mut a, mut b, mut c) =
         (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
     let first = write(&mut a, increment("n", 5));

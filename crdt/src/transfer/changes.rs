@@ -1,4 +1,4 @@
-//! The visible difference of a cell before and after parts of it are exchanged.
+//! The visible difference of a cell before and after parts of it are replaced.
 
 use crate::Part;
 use crate::cell::Cell;

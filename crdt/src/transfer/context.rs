@@ -1,16 +1,16 @@
-//! A promise in pieces.
+//! The context of a state transfer, and its division into pieces.
 //!
-//! A replica accepts more process lives and more markers than fit a frame or a row of the log, and a newcomer needs all of
-//! them. So a large [`TransferContext`] is sent and stored in pieces. Markers may be applied before the session opens, as after an
-//! abandoned session. The clock counts only as a whole: a part of it could cover a removal but not the removed write, for
-//! which the promise has no marker.
+//! A context has a clock and *markers*: pending removals and counter floors. A replica accepts more of both than fit a
+//! frame or a row of the log, and a newcomer needs all of them. So a large [`TransferContext`] is sent and stored in
+//! pieces. Markers may be applied before the session opens, as after an abandoned session. The clock counts only as a
+//! whole: a part of it could cover a removal but not the removed write, for which the context has no marker.
 
 use crate::{Clock, Dot, Run};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
 use chinwag_base::{Key, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-/// The context of a transfer of whole cells, which every sender covers.
+/// The causal context of a state transfer, which every sender covers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TransferContext {
     /// The clock of one replica at one moment. A sender may cover more.
@@ -18,7 +18,7 @@ pub struct TransferContext {
     /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
     /// covers more may have applied them meanwhile, so its cells no longer mention them.
     pub pending_removals: Vec<(Dot, Key)>,
-    /// The same for counters: how far each replica's run has been reset, where the clock doesn't cover that much.
+    /// The equivalent for counters: how far each replica's run has been reset, where the clock doesn't cover that much.
     pub floors: Vec<(Key, ReplicaId, Run)>,
 }
 
@@ -62,12 +62,12 @@ impl TransferContext {
         pending_removals.chain(floors).chain(clock_pieces).collect()
     }
 
-    /// A promise without markers.
+    /// A context without markers.
     pub fn of_clock(clock: Clock) -> TransferContext {
         TransferContext { clock, ..TransferContext::default() }
     }
 
-    /// Whether it has doomed dots or floors.
+    /// Whether it has pending removals or floors.
     pub fn has_markers(&self) -> bool {
         !self.pending_removals.is_empty() || !self.floors.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Joining whole cells: how a [`Replica`](crate::Replica) receives state without its history.
+//! Joining transferred cells: how a [`Replica`](crate::Replica) receives state without its history.
 //!
 //! `Replica::begin_transfer` opens a session with a clock that all senders cover, `Replica::join` merges slices of the
 //! state, and `Replica::complete_transfer` ends the session once the whole state has been compared. Until then our own clock
@@ -10,7 +10,7 @@
 //! its removal arrives. This is harmless if the session's clock comes with the dots that its entries have removed but
 //! that it doesn't cover, because a sender that has received those meanwhile no longer mentions them. (If the entries
 //! never arrive, because the only disk with them is lost, replicas with equal clocks differ while one of them is
-//! unsettled; they too converge through whole cells.)
+//! unsettled; they too converge through a state transfer.)
 
 use super::changes::Snapshot;
 use crate::counter::Share;
@@ -20,14 +20,14 @@ use crate::{Change, Clock, Dot, Part, PartId};
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Receiving whole cells. `ours` is the clock of this replica, `theirs` the one that all senders cover.
+/// Receiving a state transfer. `ours` is the clock of this replica, `theirs` the one that all senders cover.
 impl CellStore {
     /// Whether the effect of a write to a key is present: our clock covers it, and the cell isn't damaged.
     pub(crate) fn has_seen(&self, ours: &Clock, key: &Key, dot: Dot) -> bool {
         ours.covers(dot) && !self.damaged().contains(key)
     }
 
-    /// Applies the removals that come with a promise. Returns the visible changes.
+    /// Applies the removals that come with a context. Returns the visible changes.
     pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
         let mut changes = Vec::new();
         for (dot, key) in &context.pending_removals {
@@ -82,7 +82,8 @@ impl CellStore {
         cells.take_while(is_within).chain(damaged.take_while(is_within)).cloned().collect()
     }
 
-    /// Compares the parts that a peer has of a cell with ours, under both clocks: which of ours go, and which of theirs come.
+    /// Compares the parts that a peer has of a cell with ours, under both clocks: returns our parts to remove, and
+    /// theirs to add.
     pub(crate) fn compare<'a>(
         &self,
         key: &Key,

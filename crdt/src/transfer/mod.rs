@@ -1,8 +1,8 @@
-//! Whole cells: the content of a key without its history, as sent to replicas that are too far behind for the log, and
-//! as stored on disk.
+//! State transfer: cells without their history, for replicas that are too far behind for the log. `send` builds the
+//! messages, `join` merges them, and `replaced` reports the values that they remove.
 //!
-//! An entry describes the effect of one write and is merged under its own dot. A whole cell describes a *state*, so
-//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two whole cells
+//! An entry describes the effect of one write and is merged under its own dot. A transferred cell describes a *state*, so
+//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two cells
 //! under both clocks therefore needs no tombstones (Almeida, Shoker, Baquero 2018, section 7; DottedDB 2017 does the
 //! same between storage nodes).
 //!
@@ -36,7 +36,7 @@ pub struct Cursor {
 /// The range that a slice covers completely.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Extent {
-    /// The whole cells of the listed keys; one without parts is empty.
+    /// The complete cells of the listed keys; one without parts is empty.
     Keys,
     /// Everything between two positions.
     Range {
@@ -56,9 +56,9 @@ pub struct Slice {
     pub cells: Vec<(Key, Vec<Part>)>,
 }
 
-/// A running transfer of whole cells.
+/// A running state transfer.
 ///
-/// Dots covered by its clock but not by ours are *promised*: their effects arrive with the cells, so entries with these
+/// Dots covered by its clock but not by ours are *in transfer*: their effects arrive with the cells, so entries with these
 /// dots aren't accepted meanwhile. Otherwise a late entry could add a value to a cell whose sender knows that it was
 /// removed, and once the clock is covered, no peer would send that removal again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub struct Session {
 }
 
 impl Cursor {
-    /// The place after all of a key's parts.
+    /// The position after all of a key's parts.
     pub fn end_of(key: Key) -> Self {
         Cursor { key, part: None }
     }
@@ -179,5 +179,4 @@ impl Slice {
 /// Encoded overhead of a cell in a slice besides key and parts.
 pub(crate) const CELL_HEAD_BYTES: usize = 2 * crate::dots::NUMBER_BYTES;
 /// Maximum encoded size of a position.
-///
 const CURSOR_BYTES_MAX: usize = chinwag_base::limits::KEY_BYTES_MAX + 64;

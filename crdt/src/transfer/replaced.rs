@@ -1,8 +1,8 @@
-//! What readers lose when whole cells are joined.
+//! The values that a state transfer deletes or overwrites.
 //!
-//! An entry that deletes something names its writer. Whole cells come from one peer, and what is absent from them counts as
-//! removed, so that a peer that leaves cells out deletes them here. Therefore the values that a [`Row`] would take away are
-//! known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the caller can save them first.
+//! An entry that deletes something names its writer. A state transfer comes from one peer, and absent values count as
+//! removed, so a peer that omits cells deletes them here. Therefore the values that a [`Row`] would remove are known
+//! before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the caller can save them first.
 
 use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub struct Replaced {
     /// The key.
     pub key: Key,
-    /// What it holds.
+    /// Its content.
     pub was: Read,
     /// Which of its values expire.
     pub expiries: Vec<Expiry>,
@@ -129,7 +129,7 @@ impl CellStore {
 }
 
 impl Cell {
-    /// Whether something that this cell shows is not in `after`, nor anything later in its place.
+    /// Whether `after` lacks a visible value of this cell, and has no later write that replaces it.
     fn is_deleted_in(&self, after: &Cell) -> bool {
         let newest = after.register.stored().iter().map(|stored| stored.sibling().hlc).max();
         let is_lost = |dot, hlc| {
@@ -153,7 +153,7 @@ impl Cell {
         loses_value || loses_element || loses_share || self.is_on() && !after.is_on()
     }
 
-    /// Whether another write stands in the place of one that this cell shows.
+    /// Whether another write replaces a visible one of this cell in `after`.
     fn is_overwritten_in(&self, after: &Cell) -> bool {
         let is_gone = |kind| {
             let after = after.dots(kind);

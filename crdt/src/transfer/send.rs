@@ -1,7 +1,7 @@
-//! Sending whole cells to a replica that is too far behind for the log.
+//! Sending a state transfer to a replica that is too far behind for the log.
 //!
-//! Cells are sent by range, in key order and split wherever a slice is full, or by name, once two replicas have
-//! determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a promise: the clock and markers
+//! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas have
+//! determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock and markers
 //! that the cells belong to.
 
 use crate::index::{CellId, id_of};
@@ -12,21 +12,21 @@ use chinwag_base::Key;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Sending whole cells.
+/// Sending a state transfer.
 impl Replica {
-    /// Whether whole cells may be sent: not while one is damaged, because its missing content would read as removed.
+    /// Whether no cell is damaged. Otherwise no state transfer may be sent, because missing content would read as removed.
     pub fn is_intact(&self) -> bool {
         self.store().damaged().is_empty()
     }
 
-    /// The promise of this replica for a session by range.
+    /// The context of this replica for a session by range.
     pub fn transfer_context(&self) -> TransferContext {
         let mut context = self.transfer_context_by_key();
         context.floors.retain(|(_, replica, floor)| !self.clock().covers_run(*replica, *floor));
         context
     }
 
-    /// The promise for cells sent by name. It includes all floors without a run, because cells that differ only in a
+    /// The context for cells sent by key. It includes all floors without a run, because cells that differ only in a
     /// floor aren't sent: floors are invisible.
     pub fn transfer_context_by_key(&self) -> TransferContext {
         let floors = self.store().lone_floors().map(|(key, replica, floor)| (key.clone(), replica, floor));
@@ -66,7 +66,7 @@ impl Replica {
             for part in cell.parts_after(begin) {
                 let weight = part.weight();
                 if weight > remaining && !(cells.is_empty() && parts.is_empty()) {
-                    // What didn't fit starts the next slice.
+                    // The part that didn't fit starts the next slice.
                     let until = match parts.last().map(Part::id) {
                         Some(id) => Some(Cursor { key: key.clone(), part: Some(id) }),
                         None => cells.last().map(|(key, _)| Cursor::end_of(key.clone())),
@@ -88,7 +88,7 @@ impl Replica {
         Slice { extent: extent(until), cells }
     }
 
-    /// The whole cells of these keys that fit `bytes_max`, in ascending order, and the keys that didn't fit.
+    /// The cells of these keys that fit `bytes_max`, in ascending order, and the keys that didn't fit.
     pub fn slice_of<'a>(
         &self,
         keys: impl IntoIterator<Item = &'a Key>,

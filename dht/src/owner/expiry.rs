@@ -6,7 +6,7 @@
 //! A tombstone must outlive every outdated copy, also one on a member that is off for months. A member is *in sync* when a
 //! comparison shows that it holds the same shared records as this node, and no strays. A tombstone is kept until every
 //! member has been in sync since its arrival, and for [`TOMBSTONE_TTL_MS`] after that; at most for
-//! [`TOMBSTONE_TTL_MS_MAX`](chinwag_base::limits::TOMBSTONE_LIFE_MS_MAX).
+//! [`TOMBSTONE_TTL_MS_MAX`](chinwag_base::limits::TOMBSTONE_TTL_MS_MAX).
 use super::store::{DigestChange, Store};
 use crate::context::Context;
 use crate::distance::Id;

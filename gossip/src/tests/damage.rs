@@ -1,4 +1,4 @@
-//! Damaged cells, full disks and lost members during transfers of whole cells.
+//! Damaged cells, full disks and lost members during state transfers.
 
 use super::transfer::{behind, settle, with_short_log};
 use super::world::*;
@@ -109,7 +109,7 @@ fn a_replay_includes_the_repair_of_a_lost_row() {
         world.write(1, vec![set(key, "x")]);
         settle(&mut world);
     }
-    // The peer drops its log, so the repair takes whole cells.
+    // The peer drops its log, so the repair needs a state transfer.
     world.run(5_000 * MS);
     world.handle(0, crate::Input::RequestCheckpoint);
     world.run(100 * MS);
@@ -243,7 +243,7 @@ fn a_reset_survives_the_removal_of_a_member_from_the_view() {
 }
 
 #[test]
-fn a_session_outlives_a_full_disk() {
+fn a_transfer_survives_a_full_disk() {
     let mut world = behind(1_500);
     for least in [300, 600, 900] {
         world.run_until(40_000 * MS, "some have come", |w| w.gossip(1).replica().len() > least);
@@ -263,7 +263,7 @@ fn a_session_outlives_a_full_disk() {
 
 /// A failure of our own disk is no fault of the peer that sends its cells.
 #[test]
-fn a_transfer_goes_on_as_soon_as_the_disk_does() {
+fn a_transfer_resumes_as_soon_as_the_disk_recovers() {
     let mut world = behind(1_500);
     let cells = |world: &World| world.gossip(1).replica().len();
     world.run_until(40_000 * MS, "some have come", |w| cells(w) > 300);
@@ -276,7 +276,7 @@ fn a_transfer_goes_on_as_soon_as_the_disk_does() {
 
 /// Two newcomers with a part of the state each are mid-session when their only source leaves for good.
 #[test]
-fn a_session_whose_source_is_gone_for_good_ends() {
+fn a_transfer_ends_if_its_source_never_returns() {
     let mut world = with_short_log(3, 5, 300);
     world.partition(&[0]);
     for i in 0..1_500 {

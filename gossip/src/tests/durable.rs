@@ -24,7 +24,7 @@ fn queued_writes_share_a_commit() {
 
 /// The answers come from the commit: a read after it would give several clients the same sum.
 #[test]
-fn concurrent_increments_are_told_distinct_consecutive_sums() {
+fn concurrent_increments_return_distinct_consecutive_sums() {
     let mut world = World::new(3, 46);
     world.write(1, vec![increment("n", 1_000)]);
     world.run(1_000 * MS);

@@ -35,7 +35,7 @@ fn the_writer_deletes_an_expired_value() {
 }
 
 #[test]
-fn another_member_deletes_it_if_the_writer_is_down() {
+fn another_member_deletes_an_expired_value_if_the_writer_is_down() {
     let mut world = World::new(4, 62);
     world.make_reader(0, &[]);
     world.write(3, with_lease(Term::Ms(3_000), set("k", "for a while")));
@@ -47,9 +47,9 @@ fn another_member_deletes_it_if_the_writer_is_down() {
     assert_eq!(world.gossip(2).replica().clock().last(dot(1, 1, 1).replica), 1);
 }
 
-/// A machine whose clock is 200 days ahead takes a lock for three seconds, and is never heard of again.
+/// A machine whose clock is 200 days ahead takes a lock for three seconds, and never returns.
 #[test]
-fn a_lease_lasts_no_longer_than_its_length_whatever_its_writers_clock_says() {
+fn a_lease_lasts_no_longer_than_its_ttl_despite_clock_skew() {
     let mut world = World::new(4, 66);
     world.nodes[3].skew_ms = 200 * 24 * 3_600_000;
     world.send_wall(3);
@@ -83,7 +83,7 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
         world.run(S);
         world.nodes[1].skew_ms = after;
         world.send_wall(1);
-        world.run_until(4 * S, "one write ends it for everybody", |w| holders(w) == 0);
+        world.run_until(4 * S, "one write ends it on all members", |w| holders(w) == 0);
         // A clock that was set back does not spoil what follows.
         world.write(1, with_lease(Term::Ms(3_000), set("k", "again")));
         world.run(S);
@@ -120,7 +120,7 @@ fn no_wall_clock_deletes_a_value_before_its_ttl_has_passed() {
 }
 
 #[test]
-fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
+fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
     let mut world = World::new(3, 63);
     world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
@@ -145,14 +145,14 @@ fn a_value_bound_to_a_process_life_is_hidden_while_its_writer_is_down() {
 }
 
 #[test]
-fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
+fn an_ephemeral_value_ends_with_a_restart_and_with_leaving() {
     let mut world = World::new(3, 64);
     world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
     world.crash(2);
     world.start(2);
     world.connect_all();
-    world.run_until(5 * S, "its next life deletes it", |w| holders(w) == 0);
+    world.run_until(5 * S, "its next generation deletes it", |w| holders(w) == 0);
 
     world.write(2, with_lease(Term::Ephemeral, set("k", "here again")));
     world.run(S);
@@ -173,7 +173,7 @@ fn a_value_bound_to_a_process_life_ends_with_a_restart_and_with_leaving() {
 }
 
 #[test]
-fn a_goodbye_ends_the_values_of_that_process_life_only() {
+fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
     let mut world = World::new(3, 68);
     world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);

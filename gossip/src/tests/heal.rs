@@ -119,13 +119,13 @@ fn a_node_that_was_away_gets_fifteen_thousand_entries_at_once() {
 }
 
 #[test]
-fn a_newcomer_gets_everything() {
+fn a_newcomer_fetches_all_entries() {
     let mut world = World::unconnected(3, 24);
     world.connect(0, 1);
     world.run(100 * MS);
     write_many(&mut world, &[0, 1], 3_000);
     world.connect_all();
-    world.run_until(1_000 * MS, "the newcomer is in step", |w| w.is_settled());
+    world.run_until(1_000 * MS, "the newcomer is in sync", |w| w.is_settled());
     world.run(1_000 * MS);
     assert!(world.gossip(2).is_converged());
 }
@@ -154,7 +154,7 @@ fn a_node_whose_disk_is_lost_gets_its_own_old_writes_back() {
 }
 
 #[test]
-fn after_a_restart_both_sides_meet_as_for_the_first_time() {
+fn a_reconnect_discards_the_known_clock_of_a_peer() {
     let mut world = World::new(2, 26);
     world.write(0, vec![set("a", "1")]);
     world.run(1_000 * MS);

@@ -101,7 +101,7 @@ fn a_node_skips_writes_that_others_have_removed_before_it_made_them() {
 }
 
 #[test]
-fn a_peer_that_does_not_deliver_is_left_alone() {
+fn a_peer_that_does_not_deliver_is_backed_off() {
     let mut world = World::new(2, 62);
     world.run(1_000 * MS);
     receive(&mut world, report(900, up_to(dot(5, 1, u64::MAX))));
@@ -165,7 +165,7 @@ fn clocks_do_not_grow_without_bound() {
         let known = world.gossip(0).known(id(1)).replicas().count();
         assert_eq!(known, CLOCK_REPLICAS_MAX.min((round as usize + 1) * 4_000), "the rest is left out");
     }
-    // The same with gaps, of one replica and of several.
+    // Gaps are bounded too, of one replica and of several.
     for round in 0..9_u64 {
         for replica in 0..6 {
             let mut clock = Clock::new();
@@ -177,7 +177,7 @@ fn clocks_do_not_grow_without_bound() {
         assert!((0..6).all(|replica| known.gaps_of(unknown_replica(replica)) <= CLOCK_GAPS_MAX));
         assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
-    // Known parts still have room.
+    // Replicas in our own clock are still accepted.
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
     assert!(world.gossip(0).known(id(1)).covers(dot(0, 1, 1)));
@@ -188,7 +188,7 @@ pub(super) fn unknown_replica(generation: u64) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([200; 32]), generation: Generation::new(generation) }
 }
 
-/// Former nodes with this many process lives in total.
+/// Former nodes with this many generations in total.
 pub(super) fn generations(count: u64) -> impl Iterator<Item = Dot> {
     (0..count).map(|n| {
         let node = NodeId::from_bytes([100 + (n / 4_000) as u8; 32]);
@@ -197,7 +197,7 @@ pub(super) fn generations(count: u64) -> impl Iterator<Item = Dot> {
 }
 
 #[test]
-fn clocks_with_twenty_thousand_process_lives_still_converge() {
+fn clocks_with_twenty_thousand_generations_still_converge() {
     let mut world = World::new(2, 67);
     world.crash_with(0, false);
     for dot in generations(20_000) {
@@ -226,7 +226,7 @@ fn a_clock_too_large_for_one_report_is_sent_in_turns() {
     let mut gossip = Gossip::new(Config::default(), me, signer(), recovered, 1, Moment::from_millis(1));
     gossip.handle(Moment::from_millis(1), Input::PeerUp { peer: id(1), role: Role::Member });
     while gossip.poll_output().is_some() {}
-    let mut heard = Clock::new();
+    let mut received = Clock::new();
     for turn in 0..2 {
         let compare = Message::Compare { number: turn, both: Digest::EMPTY, unsettled: false };
         gossip.handle(Moment::from_millis(1), Input::Message { from: id(1), message: compare });
@@ -234,17 +234,17 @@ fn a_clock_too_large_for_one_report_is_sent_in_turns() {
         while let Some(output) = gossip.poll_output() {
             let Output::Send { message: Message::Report(report), .. } = output else { continue };
             assert_eq!(report.since, None);
-            heard.merge(&report.clock);
+            received.merge(&report.clock);
             parts += 1;
         }
         assert!((1..=REPORT_PARTS_MAX).contains(&parts));
-        assert_eq!(&heard == gossip.replica().clock(), turn == 1);
+        assert_eq!(&received == gossip.replica().clock(), turn == 1);
     }
 }
 
-/// Node 1 forwards entries that it has forged in the name of node 2's process lives.
+/// Node 1 forwards entries that it has forged in the name of node 2's generations.
 #[test]
-fn invented_process_lives_do_not_stop_their_node_from_writing() {
+fn forged_generations_do_not_stop_their_node_from_writing() {
     let mut world = World::new(3, 68);
     world.crash_with(1, false);
     for n in 0..=UNTHROTTLED_GENERATIONS_MAX as u64 {
@@ -265,7 +265,7 @@ fn invented_process_lives_do_not_stop_their_node_from_writing() {
     world.run(1_000 * MS);
     assert!(matches!(world.reply(write), Some(Ok(written)) if written.holders == 3));
 
-    // A newcomer accepts all lives as well.
+    // A newcomer accepts all generations as well.
     world.crash_with(0, false);
     world.lose_disk(0);
     world.start(0);
@@ -276,7 +276,7 @@ fn invented_process_lives_do_not_stop_their_node_from_writing() {
 }
 
 #[test]
-fn a_push_of_an_earlier_process_life_is_refused() {
+fn a_push_of_an_earlier_generation_is_refused() {
     let mut world = World::new(2, 69);
     world.run(1_000 * MS);
     receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 5, 1)))] });
@@ -333,7 +333,7 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
     world.crash_with(0, false);
     let replica = |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(1) };
     // The remover's writes are fetched before the writes that they remove.
-    let (remover, writer, nobody) = (replica(50), replica(60), replica(70));
+    let (remover, writer, absent) = (replica(50), replica(60), replica(70));
     let delete = |n: u64, removed: Dots| Entry {
         dot: Dot::new(remover, n),
         removed,
@@ -341,7 +341,7 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
         ..Entry::clone(&entry(Dot::new(remover, n)))
     };
     let mut entries: Vec<Entry> = (0..65)
-        .map(|n| delete(n + 1, (1..=1_000).map(|i| Dot::new(nobody, n * 1_000 + i)).collect()))
+        .map(|n| delete(n + 1, (1..=1_000).map(|i| Dot::new(absent, n * 1_000 + i)).collect()))
         .collect();
     entries.push(delete(66, (1..=1_000).map(|i| Dot::new(writer, i)).collect()));
     entries.extend((1..=1_000).map(|i| Entry::clone(&entry(Dot::new(writer, i)))));
@@ -396,7 +396,7 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
 
 /// Both have the same clock then, and only their latest entries show why they differ.
 #[test]
-fn two_versions_of_one_write_name_their_author() {
+fn two_versions_of_one_write_are_reported_as_a_fork() {
     let mut world = World::new(3, 73);
     world.run(1_000 * MS);
     for (node, text) in [(0, "one"), (2, "two")] {
@@ -411,7 +411,7 @@ fn two_versions_of_one_write_name_their_author() {
 }
 
 #[test]
-fn copies_of_a_bundle_count_as_fruitless() {
+fn copies_of_a_bundle_count_as_unproductive() {
     let mut world = World::new(2, 74);
     world.run(1_000 * MS);
     let before = world.gossip(0).unproductive_messages();

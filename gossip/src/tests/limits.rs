@@ -48,14 +48,14 @@ fn removals(dots: usize) -> impl Iterator<Item = Entry> {
 }
 
 #[test]
-fn as_many_removals_of_missing_writes_as_are_admitted() {
+fn a_newcomer_receives_the_maximum_of_pending_removals() {
     let mut world = holder_of(removals(PENDING_REMOVALS_MAX));
     assert_eq!(world.gossip(0).replica().pending_removals(), PENDING_REMOVALS_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
-fn a_reset_of_more_missing_runs_than_fit_a_frame() {
+fn a_newcomer_receives_more_floors_than_fit_a_frame() {
     let run = Run { start: 1, last: 1, plus: 1, minus: 0 };
     let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
     let reset = Entry {
@@ -69,13 +69,13 @@ fn a_reset_of_more_missing_runs_than_fit_a_frame() {
 }
 
 #[test]
-fn more_process_lives_than_an_encoded_clock_has() {
+fn a_newcomer_receives_more_generations_than_fit_one_clock() {
     let mut world = holder_of(generations(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
-fn more_gaps_than_fit_a_piece() {
+fn a_newcomer_receives_more_gaps_than_fit_a_piece() {
     let dots =
         |generation| (1..=CLOCK_GAPS_MAX as u64).map(move |n| Dot::new(unknown_replica(generation), 2 * n));
     let mut world = holder_of((1..=8).flat_map(dots).map(deletion));
@@ -84,7 +84,7 @@ fn more_gaps_than_fit_a_piece() {
 }
 
 #[test]
-fn the_highest_counter_of_a_former_member() {
+fn a_newcomer_receives_the_highest_possible_counter() {
     let mut world = holder_of([deletion(Dot::new(unknown_replica(1), u64::MAX))]);
     assert_a_newcomer_gets_the_state(&mut world);
 }
@@ -100,7 +100,7 @@ fn a_transfer_that_is_cut_between_two_pieces_starts_again() {
     assert!(world.gossip(1).replica().session().is_none() && world.gossip(1).replica().clock().is_empty());
     world.connect_all();
     world.run_until(30 * SECOND, "both agree", |w| w.is_settled() && w.digests().len() == 1);
-    // A request for a piece without a promise is answered, but with nothing.
+    // A request for a piece without a context is answered, but with nothing.
     let before = world.traffic.by_name["piece"];
     world.handle(0, Input::Message { from: id(1), message: Message::NextPiece { number: 1 } });
     assert_eq!(world.traffic.by_name["piece"], before);

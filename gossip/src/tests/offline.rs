@@ -57,7 +57,7 @@ fn write(world: &mut World, wait: Wait, timeout: Option<Duration>) -> RequestId 
 }
 
 #[test]
-fn a_wait_that_the_online_members_cannot_meet_ends_at_once_and_names_the_others() {
+fn an_unreachable_wait_ends_at_once_and_names_the_offline_members() {
     let mut world = converged(3, 1);
     world.crash(2);
     let all = write(&mut world, Wait::All, None);
@@ -307,7 +307,7 @@ fn a_difference_without_progress_is_reported_once_after_a_minute() {
 }
 
 #[test]
-fn other_writes_that_flow_do_not_hide_a_stuck_one() {
+fn progress_of_other_writes_does_not_hide_a_stuck_one() {
     let mut world = converged(2, 17);
     world.make_reader(1, &[]);
     world.write(1, vec![set("refused", "v")]);

@@ -98,7 +98,7 @@ fn a_trace_lists_members_without_an_answer() {
 
 /// Only the latest writes are recorded; a delete is a write too.
 #[test]
-fn the_last_writes_are_remembered() {
+fn only_the_latest_writes_can_be_traced() {
     let mut world = World::new(1, 64);
     world.write(0, vec![set("first", "v")]);
     for batch in 0..TRACED_WRITES_MAX / 64 {

@@ -79,7 +79,7 @@ fn an_idle_round_costs_thirty_bytes() {
 }
 
 #[test]
-fn lost_pushes_are_healed_by_an_exchange_that_the_gap_begins() {
+fn a_gap_after_a_lost_push_triggers_an_exchange() {
     let mut world = World::new(2, 4);
     world.run(500 * MS);
     world.conditions.loss = 1.0;
@@ -114,7 +114,7 @@ fn a_summary_reveals_a_lost_push_that_leaves_no_gap() {
 }
 
 #[test]
-fn news_crosses_a_chain_without_waiting_for_rounds() {
+fn a_write_crosses_a_chain_without_waiting_for_rounds() {
     let mut world = World::unconnected(5, 6);
     for node in 1..5 {
         world.connect(node - 1, node);
@@ -244,7 +244,7 @@ fn entries_too_large_for_a_gossip_frame_travel_by_anti_entropy() {
 }
 
 #[test]
-fn a_full_bulk_lane_ends_the_exchange_and_not_the_peer() {
+fn a_full_bulk_lane_abandons_the_exchange_until_a_retry() {
     let mut world = World::new(2, 12);
     world.run(500 * MS);
     world.cut(0, 1);
@@ -257,7 +257,7 @@ fn a_full_bulk_lane_ends_the_exchange_and_not_the_peer() {
 }
 
 #[test]
-fn under_steady_writes_little_travels_twice() {
+fn steady_writes_cause_few_duplicates() {
     let mut world = World::new(5, 13);
     world.conditions.latency_us = 1_000..=10_000;
     world.run(2_000 * MS);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// What a run did, to reject runs without any event.
+/// Counts of a run, to reject runs without any event.
 #[derive(Debug, Default, Clone, PartialEq)]
 struct Stats {
     acknowledged: usize,
@@ -122,7 +122,7 @@ fn heal(world: &mut World) {
     }
     world.connect_all();
     world.run(500 * MS);
-    // Three rounds; a node whose disk has just failed skips one of them. With short logs, whole cells follow slice by
+    // Three rounds; a node whose disk has just failed skips one of them. With short logs, a state transfer follows slice by
     // slice, possibly after a rest, from one peer or another.
     let is_short = world.config.log_bytes_max < 10_000;
     let timeout = if is_short { 60_000 } else { 4_000 };
@@ -184,7 +184,7 @@ fn check(world: &World, increments: &BTreeMap<RequestId, i64>, elements: &BTreeM
 }
 
 #[test]
-fn one_seed_has_one_trace() {
+fn a_seed_determines_the_event_trace() {
     let (first, second) = (run(7, 60), run(7, 60));
     assert!(first.trace.len() > 100);
     assert_eq!(first, second);
@@ -216,7 +216,7 @@ fn cases() -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 200, ..ProptestConfig::default() })]
     #[test]
-    fn any_history_ends_in_agreement(seed: u64, steps in 5..100_usize) {
+    fn any_history_converges(seed: u64, steps in 5..100_usize) {
         run(seed, steps);
     }
 }

@@ -1,4 +1,4 @@
-//! What whole cells take away on a peer's word is saved first.
+//! Values that a state transfer deletes or overwrites are saved first.
 
 use super::transfer::{settle, with_short_log};
 use super::world::*;
@@ -36,12 +36,12 @@ fn receive(world: &mut World, message: Message) {
     world.handle(0, Input::Message { from: id(3), message });
 }
 
-/// The last question for cells that node 0 has asked.
+/// The last request for cells that node 0 has asked.
 fn last_cell_request(world: &World) -> u32 {
     world.gossip(0).last_request_numbers().1
 }
 
-/// The fourth claims a write, says that its log is cut, promises a clock that covers everything, and tells no cells.
+/// The fourth claims a write, says that its log is cut, sends a context that covers everything, and sends no cells.
 fn lie(world: &mut World) {
     let mut clock = world.gossip(0).replica().clock().clone();
     clock.insert(dot(3, 1, 1));
@@ -54,7 +54,7 @@ fn lie(world: &mut World) {
     );
     let (chunk, _) = world.gossip(0).last_request_numbers();
     receive(world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let context = Some(context_of(clock));
     let number = last_cell_request(world);
     receive(world, Message::Context { number, context, cells: 0, symbols: Vec::new() });
@@ -69,10 +69,10 @@ fn context_of(clock: Clock) -> TransferContext {
 }
 
 #[test]
-fn what_one_liar_deletes_everywhere_is_saved_everywhere_and_can_be_written_again() {
+fn values_deleted_by_a_malicious_transfer_are_saved_and_restorable() {
     let mut world = overlay(500);
     lie(&mut world);
-    world.run_until(20_000 * MS, "everybody has deleted everything", |w| {
+    world.run_until(20_000 * MS, "every member has deleted everything", |w| {
         (0..3).all(|node| w.gossip(node).replica().is_empty())
     });
     for node in 0..3 {
@@ -96,7 +96,7 @@ fn what_one_liar_deletes_everywhere_is_saved_everywhere_and_can_be_written_again
 }
 
 #[test]
-fn a_promise_alone_deletes_nothing_that_is_not_saved() {
+fn values_deleted_by_a_transfer_context_are_saved() {
     let mut world = overlay(3);
     let (clock, key) = (world.gossip(0).replica().clock().clone(), "k001".parse().unwrap());
     world.connect_impostor(0, 3);
@@ -109,7 +109,7 @@ fn a_promise_alone_deletes_nothing_that_is_not_saved() {
     );
     let (chunk, _) = world.gossip(0).last_request_numbers();
     receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let context = TransferContext { pending_removals: vec![(dot(1, 1, 1), key)], ..context_of(clock) };
     let number = last_cell_request(&world);
     receive(&mut world, Message::Context { number, context: Some(context), cells: 0, symbols: Vec::new() });
@@ -119,7 +119,7 @@ fn a_promise_alone_deletes_nothing_that_is_not_saved() {
 }
 
 #[test]
-fn what_cannot_be_saved_is_not_taken_away() {
+fn a_transfer_deletes_nothing_if_saving_fails() {
     let mut world = overlay(20);
     world.nodes[0].cannot_save = true;
     lie(&mut world);
@@ -133,9 +133,9 @@ fn what_cannot_be_saved_is_not_taken_away() {
     world.run_until(40_000 * MS, "it still hears the others", |w| w.read(0, "new").is_some());
 }
 
-/// After an honest absence: what is gone is deleted, and what has a new value is overwritten.
+/// The peer is honest here, and the receiver was offline.
 #[test]
-fn after_an_absence_what_is_gone_is_told_from_what_has_a_new_value() {
+fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     let mut world = with_short_log(2, 91, 2_000);
     let batch = |from: usize, value: &str| -> Vec<_> {
         (from..from + 50).map(|i| set(&format!("k{i:03}"), value)).collect()
@@ -175,9 +175,9 @@ fn after_an_absence_what_is_gone_is_told_from_what_has_a_new_value() {
     assert!(world.nodes[0].replaced.is_empty());
 }
 
-/// The promise covers a write that its sender never had, and its sketch shows no differing cell.
+/// The context covers a write that its sender never had, and its sketch shows no differing cell.
 #[test]
-fn a_false_promise_without_cells_leaves_no_lasting_difference() {
+fn a_false_context_without_cells_leaves_no_lasting_difference() {
     let mut world = overlay(20);
     world.partition(&[2]);
     let request = world.write(2, vec![set("unseen", "v")]);
@@ -191,7 +191,7 @@ fn a_false_promise_without_cells_leaves_no_lasting_difference() {
     receive(&mut world, Message::Report(report));
     let (chunk, _) = world.gossip(0).last_request_numbers();
     receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
-    world.run_until(5_000 * MS, "whole cells are asked for", |w| w.gossip(0).transfer_progress().is_some());
+    world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let symbols = world.gossip(0).replica().sketch().symbols()[..8].iter().map(|it| it.truncated()).collect();
     let number = last_cell_request(&world);
     receive(

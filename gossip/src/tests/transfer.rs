@@ -1,4 +1,4 @@
-//! Whole cells: transfers when the log is too short, and the log's size limit.
+//! State transfers when the log is too short, and the log's size limit.
 
 use super::world::*;
 use crate::Event;
@@ -60,7 +60,7 @@ fn a_single_node_keeps_no_log_and_a_newcomer_gets_all_cells() {
 
 /// A returning node receives only the differing cells; the cost doesn't depend on the total state.
 #[test]
-fn a_small_difference_costs_little() {
+fn a_transfer_of_few_differing_cells_sends_few_bytes() {
     let mut world = with_short_log(2, 2, usize::MAX);
     for i in 0..3_000 {
         world.write(0, vec![set(&format!("key/{i:05}"), &"v".repeat(50))]);
@@ -87,7 +87,7 @@ fn a_small_difference_costs_little() {
 
 /// A changed cell has different ids on the two sides.
 #[test]
-fn many_cells_that_changed_are_found_too() {
+fn a_sketch_finds_many_changed_cells() {
     let mut world = with_short_log(2, 3, usize::MAX);
     let batch = |value: &str, from: usize, to: usize| -> Vec<_> {
         (from..to).map(|i| set(&format!("key/{i:05}"), value)).collect()
@@ -114,7 +114,7 @@ fn many_cells_that_changed_are_found_too() {
     }
 }
 
-/// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, it makes a new promise.
+/// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, it makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     let mut world = with_short_log(2, 3, usize::MAX);
@@ -153,7 +153,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
 
 /// The peer of a session dies, and another one continues it.
 #[test]
-fn a_session_outlives_its_peer() {
+fn a_transfer_continues_with_another_peer() {
     let mut world = with_short_log(3, 5, 300);
     world.cut(0, 2);
     world.cut(1, 2);
@@ -172,7 +172,7 @@ fn a_session_outlives_its_peer() {
     world.run_until(60_000 * MS, "another peer continues", |w| sessions(w) > before);
     assert_eq!(world.gossip(2).replica().len(), 2_500);
     let slices = world.traffic.by_name["slice"];
-    assert!(slices < 2_500 * 110 / 300 + 40, "nothing was told twice: {slices} slices");
+    assert!(slices < 2_500 * 110 / 300 + 40, "nothing was sent twice: {slices} slices");
 }
 
 /// Three nodes, the last of which lacks 2,500 writes that the others' logs no longer have.
@@ -187,10 +187,10 @@ fn one_far_behind() -> World {
     world
 }
 
-/// The only peer that covers the promise loses its disk: the session is abandoned, and the next one starts with another
+/// The only peer that covers the context loses its disk: the session is abandoned, and the next one starts with another
 /// peer.
 #[test]
-fn a_session_that_no_peer_can_continue_is_abandoned_soon() {
+fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     let mut world = one_far_behind();
     world.cut(0, 1);
     // More than its log keeps, so that no other node will ever cover them.
@@ -205,7 +205,7 @@ fn a_session_that_no_peer_can_continue_is_abandoned_soon() {
     assert!(first.is_some() && world.gossip(2).replica().len() < 2_000);
     world.crash(0);
     world.lose_disk(0);
-    // While alone, the node keeps its promise, because a suitable peer may still connect.
+    // While alone, the node keeps its context, because a suitable peer may still connect.
     world.run(10_000 * MS);
     assert_eq!(transfer_clock(&world), first);
     world.start(0);
@@ -215,9 +215,9 @@ fn a_session_that_no_peer_can_continue_is_abandoned_soon() {
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
 
-/// A reader may cover the whole promise, but isn't asked, because its cells would be accepted unchecked.
+/// A reader may cover the whole context, but isn't asked, because its cells would be accepted unchecked.
 #[test]
-fn a_session_is_not_continued_with_a_reader() {
+fn a_transfer_is_not_continued_with_a_reader() {
     let mut world = one_far_behind();
     world.make_reader(1, &[]);
     world.connect(0, 2);
@@ -236,7 +236,7 @@ fn a_session_is_not_continued_with_a_reader() {
 
 /// The receiving node is killed during the transfer, and continues it after its restart.
 #[test]
-fn a_session_outlives_a_restart() {
+fn a_transfer_survives_a_restart() {
     let mut world = behind(2_500);
     for least in [300, 900, 1_500] {
         world.run_until(20_000 * MS, "some have come", |w| w.gossip(1).replica().len() > least);
@@ -248,7 +248,7 @@ fn a_session_outlives_a_restart() {
     }
     settle(&mut world);
     let slices = world.traffic.by_name["slice"];
-    assert!(slices < 2_500 * 110 / 300 + 40, "nothing was told twice: {slices} slices");
+    assert!(slices < 2_500 * 110 / 300 + 40, "nothing was sent twice: {slices} slices");
 }
 
 /// Values deleted during a long absence don't return with the absent member, and its own writes are kept.
@@ -287,9 +287,9 @@ fn a_long_absent_member_revives_nothing_and_loses_nothing() {
 }
 
 /// Ten thousand keys are created and deleted, on one node and on three, one of them down half of the time: nothing
-/// remains in memory or on disk except the cost of one process life.
+/// remains in memory or on disk except the cost of one generation.
 #[test]
-fn what_is_deleted_leaves_nothing_behind() {
+fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
     for nodes in [1, 3] {
         let mut world = World::new(nodes, 11);
         world.config.checkpoint_rows = 200;
@@ -357,9 +357,9 @@ fn equal_clocks_with_different_states_are_reported_without_further_loss() {
     assert_eq!(held, [100, 99, 100]);
 }
 
-/// With constant writes there are always entries to fetch from a log. The transfer of whole cells starts all the same.
+/// With constant writes there are always entries to fetch from a log. The state transfer starts all the same.
 #[test]
-fn a_session_begins_although_others_write_all_the_time() {
+fn a_transfer_begins_under_constant_writes() {
     let mut world = with_short_log(3, 15, usize::MAX);
     world.partition(&[2]);
     for i in 0..200 {

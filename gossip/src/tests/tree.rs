@@ -139,7 +139,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
 }
 
 #[test]
-fn a_lossy_network_is_fast_and_the_tree_recovers_after_it() {
+fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
     let (mut relays, mut edges_left) = (0, 0);
     for seed in 5..8 {
         let mut world = grown(60, 8, seed);
@@ -245,7 +245,7 @@ fn impossible_relays_are_refused_with_their_violation() {
         let message = Message::Relay { bundles: vec![signed(entry.clone())] };
         world.handle(1, Input::Message { from: id(0), message });
     };
-    // A write of this node that doesn't exist, and one of an earlier process life of the sender.
+    // A write of this node that doesn't exist, and one of an earlier generation of the sender.
     relay(&mut world, dot(1, 1, 9));
     relay(&mut world, dot(0, 0, 1));
     let refused: Vec<Refusal> = world

@@ -32,7 +32,7 @@ pub(super) struct Conditions {
     /// Fraction of gossip frames lost.
     pub(super) loss: f64,
     pub(super) fsync_us: RangeInclusive<u64>,
-    /// Probability that the bulk lane has no room for a frame.
+    /// Probability that the bulk lane refuses a frame.
     pub(super) full: f64,
 }
 
@@ -42,7 +42,7 @@ impl Default for Conditions {
     }
 }
 
-/// What happens at a node after a delay.
+/// A delayed event at a node.
 #[derive(Debug)]
 pub(super) enum SimEvent {
     Arrive {
@@ -64,7 +64,7 @@ pub(super) enum SimEvent {
     },
 }
 
-/// What outlives a node's process.
+/// The state of a node that survives a crash.
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) disk: MemoryStore,
@@ -73,9 +73,9 @@ pub(super) struct Node {
     transfer_clock: Clock,
     in_flight: Option<(BatchId, u64, Vec<Row>)>,
     pub(super) disk_is_full: bool,
-    /// What was saved before it went.
+    /// The values saved before a transfer replaced them.
     pub(super) replaced: Vec<Replaced>,
-    /// Nothing more can be saved so.
+    /// Whether saving such values fails.
     pub(super) cannot_save: bool,
     pub(super) generation: u64,
     pub(super) skew_ms: u64,
@@ -661,7 +661,6 @@ pub(super) fn delete(key: &str) -> Op {
 }
 
 /// The dot of a node's `counter`-th write in its `generation`-th process.
-///
 pub(super) fn dot(node: usize, generation: u64, counter: u64) -> Dot {
     Dot::new(ReplicaId { node: id(node), generation: Generation::new(generation) }, counter)
 }

@@ -14,13 +14,13 @@ pub(crate) const SYMBOLS_MIN: usize = 8;
 pub(crate) struct Differing {
     ids: BTreeSet<CellId>,
     keys: BTreeSet<Key>,
-    /// How many keys the peer may still postpone because a slice was full. Bounds the number of questions.
+    /// Number of keys that the peer may still postpone because a slice was full. Bounds the number of requests.
     left_max: usize,
 }
 
 impl Differing {
     pub(crate) fn new(ids: BTreeSet<CellId>, keys: BTreeSet<Key>) -> Self {
-        // Each question returns at least one cell.
+        // Each request returns at least one cell.
         let left_max = (ids.len() + keys.len()).saturating_mul(REQUESTED_CELLS_MAX);
         Differing { ids, keys, left_max }
     }
@@ -45,7 +45,7 @@ impl Differing {
         self.ids.is_empty() && self.keys.is_empty()
     }
 
-    /// Takes the cells for one question. Cells with ids first: most of them also have one of our keys, so that one
+    /// Takes the cells for one request. Cells with ids first: most of them also have one of our keys, so that one
     /// answer covers both.
     pub(crate) fn take(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
@@ -82,7 +82,7 @@ pub(crate) fn symbols_for(state: &State, peer: NodeId) -> usize {
     }
 }
 
-/// Which cells differ between the peer's sketch as of its promise and ours now, once all entries covered by the promise
+/// Which cells differ between the peer's sketch as of its context and ours now, once all entries covered by the context
 /// have been handled.
 pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> Compared {
     let mut decoder = Decoder::new(replica.sketch());

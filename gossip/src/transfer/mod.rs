@@ -1,16 +1,16 @@
-//! Rungs 3 and 4 of the ladder: whole cells, for a replica that lacks entries that are in no log any more.
+//! Rungs 3 and 4 of the ladder: a state transfer, for a replica that lacks entries that are in no log any more.
 //!
-//! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a promise: its clock, and
-//! the removals that this clock doesn't cover. Once the promise is durable, the replica requests whole cells, merges
+//! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer context: its clock, and
+//! the removals that this clock doesn't cover. Once the context is durable, the replica requests cells, merges
 //! each with its own under both clocks, and extends its clock when the whole state has been compared. The rules and
-//! their reasons are in `chinwag_crdt`'s `whole` and `join`.
+//! their reasons are in `chinwag_crdt`'s `transfer`.
 //!
-//! - *Rung 3*: if little can differ, the promise comes with a sketch of the peer's cells (rateless IBLT). Subtracting
+//! - *Rung 3*: if little can differ, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
 //!   our own cells leaves the ids of the differing ones, and only these are sent. The required length of the sketch is
 //!   unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it can be decoded.
 //! - *Rung 4*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
 //!
-//! The answering side (`tell`) keeps no session, and any peer that covers the promise's clock can send the next slice. So
+//! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the next slice. So
 //! a session survives the loss of its first peer, and a restart.
 
 mod differing;
@@ -34,10 +34,10 @@ use rows::is_saved_in;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long a session waits for a peer that can continue it, before it is abandoned.
+/// Timeout after which a session is abandoned if no peer can continue it.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same in rounds, if all connected peers have reported their clocks and none covers the promise. Entries on their
-/// way to a peer have arrived by then, and if the promising peer has lost them, no other peer has them.
+/// The timeout of a session in rounds, if all connected peers have reported their clocks and none covers the context.
+/// Entries on their way to a peer have arrived by then, and if the first peer has lost them, no other peer has them.
 const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
 /// Minimum time between two skips of our own dots: each costs every member a comparison of all cells.
 const SKIP_SPACING: Duration = Duration::from_millis(100);
@@ -58,11 +58,11 @@ pub(crate) struct Transfer {
     /// Settled peers with our clock and another state, whose markers are still to be fetched.
     corrupt: BTreeSet<NodeId>,
     repair: Repair,
-    /// Whether the open session started in an earlier process life.
+    /// Whether the open session started in an earlier generation.
     session_is_old: bool,
     /// Since when the session has been waiting for a peer that can continue it.
     waits_since: Option<Moment>,
-    /// Since when no connected peer is able to.
+    /// Since when no connected peer can continue the session.
     without_peer_since: Option<Moment>,
     /// The counter of ours in a refused answer, which we haven't reached.
     claimed: Option<u64>,
@@ -82,28 +82,28 @@ struct Request {
     of: Option<usize>,
     progress_emitted: Moment,
     method: Method,
-    /// The clock of the pieces so far, while a promise arrives in pieces.
+    /// The clock of the pieces so far, while a context arrives in pieces.
     pieces: Option<Clock>,
     /// The last key from which this session deleted values.
     replaced: Option<Replaced>,
 }
 
-/// How the differing cells are found.
+/// The method of finding the differing cells.
 #[derive(Debug)]
 enum Method {
-    /// A promise is requested: for cells damaged on our disk, or with this many symbols of the peer's sketch.
+    /// A context is requested: for cells damaged on our disk, or with this many symbols of the peer's sketch.
     Opening { is_repair: bool, symbols: usize },
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
     /// The cells that haven't arrived. After a repair the clock isn't extended.
     ByKey { differing: Differing, is_repair: bool },
-    /// No cells, only the doomed dots in the peer's promise.
+    /// No cells, only the pending removals in the peer's context.
     Markers,
     /// All cells in key order.
     ByRange,
 }
 
-/// Progress of a transfer of whole cells.
+/// Progress of a state transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransferProgress {
     /// The sender.
@@ -163,7 +163,7 @@ impl Transfer {
         self.differing.insert(peer);
     }
 
-    /// A settled peer has our clock and another state. Two versions of one write may have doomed different dots that never
+    /// A settled peer has our clock and another state. Two versions of one write may have removed different dots that never
     /// arrive. No client can overwrite these markers, so both sides take the other's.
     pub(crate) fn corrupt(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
@@ -224,7 +224,7 @@ impl Transfer {
         }
     }
 
-    /// Continues the session with another peer that covers the promise.
+    /// Continues the session with another peer that covers the context.
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
         if self.session_is_old && !state.replica().is_intact() {
@@ -290,7 +290,7 @@ impl Transfer {
         self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
     }
 
-    /// Sends the next question, after the last answer has become durable.
+    /// Sends the next request, after the last answer has become durable.
     fn send_next_request(&mut self, cx: &mut Context, replica: &Replica) {
         let Some(request) = &mut self.request else { return };
         let (peer, cells) = (request.peer, request.of.unwrap_or(0));
@@ -378,7 +378,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Checks a promise or a piece, by itself and against the earlier pieces.
+    /// Checks a context or a piece, by itself and against the earlier pieces.
     fn admit(
         &mut self,
         cx: &mut Context,
@@ -539,7 +539,7 @@ impl Transfer {
             if let Some(saved) = &request.replaced {
                 replaced.retain(|replaced| !is_saved_in(saved, replaced, &rows));
             }
-            // Overwritten values may not have been saved, for lack of room.
+            // Overwritten values may not have been saved, for lack of disk space.
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
             request.replaced = deleted.cloned().or(request.replaced.take());
         }
@@ -568,7 +568,7 @@ impl Transfer {
             let changed = match row {
                 Row::Bundle(_) | Row::Lost => Vec::new(),
                 Row::TransferBegun(context) => {
-                    // It was checked when the promise arrived.
+                    // It was checked when the context arrived.
                     let _ = state.acknowledged(from, &context.clock);
                     state.replica_mut().begin_transfer(context)
                 }

@@ -24,8 +24,8 @@ impl Rows {
     }
 }
 
-/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for `rows`: the
-/// cell may have gained values since.
+/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for
+/// `rows`: the cell may have gained values since.
 pub(super) fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
     let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
     saved.key == now.key

@@ -1,4 +1,4 @@
-//! Rungs 3 and 4 of the ladder, on the side that has the cells. Between questions it keeps only the rest of a promise that
+//! Rungs 3 and 4 of the ladder, on the side that has the cells. Between requests it keeps only the rest of a context that
 //! doesn't fit one frame, because all pieces must be of the same moment.
 
 use crate::context::Context;
@@ -8,14 +8,14 @@ use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{CellId, Cursor, Replica, Symbol, TransferContext};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Answers questions about cells.
+/// Answers requests about cells.
 #[derive(Debug, Default)]
 pub(crate) struct CellServer {
-    /// At most one promise per connected peer.
+    /// At most one context per connected peer.
     unsent: BTreeMap<NodeId, Unsent>,
 }
 
-/// The pieces of a promise that a peer hasn't requested yet, and the fields of the last message.
+/// The pieces of a context that a peer hasn't requested yet, and the fields of the last message.
 #[derive(Debug)]
 struct Unsent {
     pieces: VecDeque<TransferContext>,
@@ -24,10 +24,10 @@ struct Unsent {
 }
 
 impl CellServer {
-    /// Answers a question about cells.
+    /// Answers a request about cells.
     ///
     /// # Errors
-    /// If it asks for too many, or is no such question.
+    /// If it asks for too many, or is no such request.
     pub(crate) fn answer(
         &mut self,
         cx: &Context,
@@ -64,13 +64,13 @@ impl CellServer {
     }
 }
 
-/// A promise for a transfer of whole cells, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
+/// The context of a state transfer, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
 fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
     if !repair && !replica.is_intact() {
         return None;
     }
     let symbols = first_symbols(replica, symbols);
-    // Cells that are requested by name need all floors. If there are many, only a repair is worth sending them.
+    // Cells that are requested by key need all floors. If there are many, only a repair is worth sending them.
     let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
         context.floors.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
@@ -80,12 +80,12 @@ fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
         _ => (replica.transfer_context(), Vec::new()),
     };
     let pieces = context.into_pieces();
-    // The encoding would round a clock with too many gaps down, and a promise must not be sent in part.
+    // The encoding would round a clock with too many gaps down, and a context must not be sent in part.
     let is_exact = pieces.iter().all(|piece| piece.clock.encodes_exactly());
     is_exact.then(|| Unsent { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
-/// More symbols of the sketch; `None` if our cells have changed since the promise, so that a new one is needed.
+/// More symbols of the sketch; `None` if our cells have changed since the context, so that a new one is needed.
 fn further(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut further = first_symbols(replica, symbols);
     let is_unchanged = replica.is_intact() && further.first() == Some(&first) && have <= symbols;
@@ -101,7 +101,7 @@ fn more(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) ->
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
 
-/// Specific cells.
+/// The cells with these ids and keys.
 fn cells(
     cx: &Context,
     replica: &Replica,

@@ -57,7 +57,7 @@ pub struct Member {
     pub rto: Duration,
     /// Its tags.
     pub tags: Tags,
-    /// Its role now: see [`AccessList::rights`](chinwag_base::Roll::rights). This node is a reader once it is no member.
+    /// Its role now: see [`AccessList::rights`](chinwag_base::AccessList::rights). This node is a reader once it is no member.
     pub role: Role,
     /// The members that accuse it: this node, or the author of an accepted claim.
     pub suspected_by: Vec<NodeId>,

@@ -1,6 +1,6 @@
 //! The arrival times of leases, in a form that is small enough to store regularly.
 //!
-//! A process life numbers its writes in order, so the arrival of one dot proves that all lower ones had been written by then.
+//! A generation numbers its writes in order, so the arrival of one dot proves that all lower ones had been written by then.
 //! Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of each rounded time is kept. A million
 //! leases of one writer take a few hundred entries, and no lease seems older than it is.
 
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How old a replica's leases are, for its next process. An outdated or missing copy only delays their deletion.
+/// The ages of a replica's leases, stored for its next process. An outdated or missing copy only delays their deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseAges {
     uptime: Uptime,
-    /// By this uptime the dot had been written, and so had all lower ones of its process life.
+    /// By this uptime the dot had been written, and so had all lower ones of its generation.
     written_by: BTreeMap<Dot, Uptime>,
 }
 

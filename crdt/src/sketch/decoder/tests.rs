@@ -55,7 +55,7 @@ fn equal_sets_need_one_symbol() {
 }
 
 #[test]
-fn nothing_is_known_before_the_first_symbol() {
+fn decoding_needs_at_least_one_symbol() {
     let decoder = Decoder::new(&sketch(KEY, 8, &[]));
     assert!(!decoder.is_decoded());
     assert_eq!(decoder.finish(), Err(SketchError::Undecoded));
@@ -66,7 +66,7 @@ fn nothing_is_known_before_the_first_symbol() {
 /// 1.359 at 10,000. Up to d = 100 this matches a model in which each item is in symbol i by an independent random
 /// choice. The bounds are about four standard errors around these values.
 #[test]
-fn the_overhead_has_its_peak_at_five_and_goes_to_that_of_the_paper() {
+fn the_symbol_overhead_matches_the_paper() {
     // The difference d, the number of trials, and the bounds for the mean number of symbols divided by d.
     let cases = [
         (1, 50, 1.0..=1.0),
@@ -116,7 +116,7 @@ fn symbols_beyond_our_sketch_are_refused() {
 }
 
 #[test]
-fn another_key_decodes_to_nothing() {
+fn sketches_with_different_keys_do_not_decode() {
     let (ours, theirs, _) = difference(4, 100, 3, 3);
     let theirs = sketch([8; 16], 300, &theirs);
     for ours in [&ours[..], &ours[..1], &[]] {
@@ -144,7 +144,7 @@ fn a_duplicate_item_does_not_decode() {
 
 /// Symbols of an attacker that knows the key and modifies one of them.
 #[test]
-fn an_item_in_the_wrong_places_is_noticed() {
+fn an_item_in_the_wrong_symbols_is_inconsistent() {
     const LEN: usize = 40;
     let ours = Sketch::new(KEY, LEN);
     let [one, two]: [u64; 2] = items(6, 0..2).try_into().unwrap();
@@ -225,7 +225,7 @@ proptest! {
 
     /// Items of an attacker that knows the key, in correct and wrong symbols.
     #[test]
-    fn almost_honest_symbols_never_decode_wrongly(
+    fn tampered_symbols_never_decode_wrongly(
         (ours, theirs) in (0_usize..12, 0_usize..12),
         bends in vec((0_usize..40, any_symbol()), 0..4),
         moves in vec((0_usize..40, 0_usize..40), 0..3),
@@ -239,7 +239,7 @@ proptest! {
     }
 
     #[test]
-    fn any_prefix_that_decodes_decodes_rightly(
+    fn any_decodable_prefix_gives_the_exact_difference(
         (both, ours, theirs) in (0_usize..60, 0_usize..12, 0_usize..12),
         seed: u8,
         key: [u8; 16],
