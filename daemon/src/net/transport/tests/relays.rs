@@ -48,6 +48,16 @@ async fn receive(node: &mut Node, count: u16) {
     }
 }
 
+/// Waits for a number of connections, without reading the inbox.
+async fn until_connections(node: &Node, count: usize) {
+    let reached = async {
+        while node.network.shared.connections() != count {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, reached).await.unwrap_or_else(|_| panic!("{count} connections in time"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_carries_frames_and_its_end_is_reported() {
     for listen in [TCP, QUIC] {
@@ -75,15 +85,12 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
         fast_forward(500).await;
         a.dial(&b);
-        assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));
+        // To the relay, through the relay, and direct.
+        until_connections(&a, 3).await;
         fast_forward(3_000).await;
+        assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));
         tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
-        let closed = async {
-            while a.network.shared.connections() > 2 {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(TIMEOUT, closed).await.expect("the circuit is closed");
+        until_connections(&a, 2).await;
     };
     takes_over(TCP).await;
     takes_over(QUIC).await;

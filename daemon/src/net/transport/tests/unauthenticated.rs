@@ -134,9 +134,9 @@ async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut half = RawPeer::connect(3, node.addresses[0]).await;
     let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;
     let mut plain = tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap();
-    fast_forward(ADMISSION_MS_MAX - 500).await;
     let both = async { (node.until(refusal).await, node.until(refusal).await) };
-    let (refusals, (), ()) = tokio::join!(both, raw.closed(), half.closed());
+    let (refusals, ..) =
+        tokio::join!(both, raw.closed(), half.closed(), fast_forward(ADMISSION_MS_MAX - 500));
     assert_eq!(refusals, (RefusalReason::TooSlow, RefusalReason::TooSlow));
     let mut rest = Vec::new();
     let _reset = timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.expect("closed");
