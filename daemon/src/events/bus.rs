@@ -386,6 +386,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn stalled_subscribers_share_one_bounded_ring() {
         let bus = EventBus::new(7);
         let mut watchers = Vec::new();

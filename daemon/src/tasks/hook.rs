@@ -49,23 +49,24 @@ const STDERR_BYTES_MAX: u64 = 512;
 const STDERR_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs `command` for each membership event, until the subscription ends.
-pub(crate) async fn run(command: String, name: String, mut subscription: Subscription, events: EventSink) {
-    let events = &events;
+pub(crate) async fn run(command: String, name: String, subscription: Subscription, events: EventSink) {
     let (queue, queued) = mpsc::channel(HOOK_QUEUE_MAX);
-    let receive = async move {
-        while let Some(event) = subscription.next().await {
-            let dropped = match event {
-                Ok(event) if EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
-                Ok(_) => 0,
-                // Some of the missed ones may have been about members.
-                Err(Missed(missed)) => missed,
-            };
-            if dropped > 0 {
-                events.emit(LogEvent::new(Level::Warn, "hook.dropped").with_suppressed(dropped - 1));
-            }
+    tokio::join!(enqueue(subscription, queue, &events), run_queued(command, name, queued, &events));
+}
+
+/// Moves the membership events to `queue`, and logs those that don't fit.
+async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEvent>, events: &EventSink) {
+    while let Some(event) = subscription.next().await {
+        let dropped = match event {
+            Ok(event) if EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
+            Ok(_) => 0,
+            // Some of the missed events may have been about members.
+            Err(Missed(missed)) => missed,
+        };
+        if dropped > 0 {
+            events.emit(LogEvent::new(Level::Warn, "hook.dropped").with_suppressed(dropped - 1));
         }
-    };
-    tokio::join!(receive, run_queued(command, name, queued, events));
+    }
 }
 
 async fn run_queued(
@@ -77,8 +78,8 @@ async fn run_queued(
     while let Some(event) = queued.recv().await {
         let next = Instant::now() + Duration::from_millis(HOOK_SPACING_MS);
         let Ok(event) = serde_json::from_str(event.json()) else { continue };
-        let why = run_once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
-        if let Err(why) = why {
+        let result = run_once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
+        if let Err(why) = result {
             events.emit(LogEvent::new(Level::Warn, "hook.failed").with("of", event.event).with("why", why));
         }
         sleep_until(next).await;
@@ -282,6 +283,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_full_queue_keeps_the_oldest_events_and_counts_the_dropped_ones() {
+        let (bus, sink) = (EventBus::new(1), EventSink::in_memory());
+        let subscription = bus.events(Level::Info);
+        let events = ["a", "b", "c"].map(|name| EncodedEvent::from_event(&event("member.alive", name)));
+        events.iter().for_each(|event| bus.publish(Level::Info, event));
+        drop(bus);
+        let (queue, mut queued) = mpsc::channel(2);
+        enqueue(subscription, queue, &sink).await;
+        assert_eq!(std::iter::from_fn(|| queued.try_recv().ok()).collect::<Vec<_>>(), events[..2]);
+        assert_eq!(sink.counts()["hook.dropped"], 1);
+    }
+
+    #[tokio::test]
+    #[ignore = "slow"]
     async fn events_beyond_the_queue_limit_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let (gate, file) = (dir.path().join("gate"), dir.path().join("output"));

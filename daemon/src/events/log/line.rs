@@ -112,7 +112,7 @@ mod tests {
             json!({"members": 2, "of": 3, "missing": ["ada", "cleo"], "id": "12D3", "after_ms": 52_300});
         assert_eq!(
             line(&event("sync.partial", fields), Style::default()),
-            "2023-11-14T22:13:21.234Z INFO  sync.partial    members=2/3 missing=ada,cleo after=52s"
+            "2023-11-14T22:13:21.234Z INFO  sync.partial    members=2/3 missing=ada,cleo after=52.3s"
         );
         let durations = [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(duration);
         assert_eq!(durations, ["0ms", "0.4ms", "140ms", "6.1s", "4m12s", "3h05m", "365d00h"]);

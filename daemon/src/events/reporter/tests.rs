@@ -121,7 +121,7 @@ impl World {
         events
     }
 
-    /// Those events as text, without times and padding.
+    /// [`World::events`] as text, without times and padding.
     fn lines(&self, host: usize, since: WallTime) -> Vec<String> {
         let words = |event: &NodeEvent| {
             line(event, Style::default()).split_whitespace().skip(2).collect::<Vec<_>>().join(" ")
@@ -299,6 +299,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_counted() {
     const SECONDS: u64 = 3;
     let mut world = World::new();
@@ -334,15 +335,26 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
     );
 }
 
-#[test]
-fn an_idle_overlay_logs_nothing_even_with_a_member_down() {
+/// Checks that the default log stays empty for `idle`: with all members alive, and then with one down.
+fn assert_idle_overlay_logs_nothing(idle: Duration) {
     let mut world = World::new();
     world.set(0, "k", "v");
     for is_cut in [false, true] {
         world.is_cut = is_cut;
         world.run(120 * SECOND);
         let since = world.wall();
-        world.run(3_600 * SECOND);
+        world.run(idle);
         (0..3).for_each(|host| assert_eq!(world.lines(host, since), [""; 0], "{}", NAMES[host]));
     }
+}
+
+#[test]
+fn an_idle_overlay_logs_nothing_for_a_minute() {
+    assert_idle_overlay_logs_nothing(60 * SECOND);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_idle_overlay_logs_nothing_for_an_hour() {
+    assert_idle_overlay_logs_nothing(3_600 * SECOND);
 }

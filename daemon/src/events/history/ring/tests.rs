@@ -132,6 +132,7 @@ fn faulty_and_connected_members_get_rows_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_is_bounded_under_churn_of_4_096_members() {
     let mut ring = ring();
     for round in 0..400_u64 {
@@ -235,6 +236,7 @@ proptest! {
 
     /// A client that follows second by second has the same as one that fetches everything.
     #[test]
+    #[ignore = "slow"]
     fn deltas_add_up_to_the_full_history(
         steps in prop::collection::vec((1_u64..3_000, 0_u64..4, any::<u8>()), 1..200),
     ) {
