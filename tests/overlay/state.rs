@@ -541,7 +541,7 @@ async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
     assert!(said.contains(r#""value":"c""#) && !said.contains(r#""value":"49""#), "{said}");
     assert!(said.contains("\nid: "), "{said}");
 
-    // In another life the changes are not known any more, but what is there is.
+    // After a restart the past changes are lost, so the watch sends the current values.
     alpha.kill_9();
     alpha.start_again().await;
     let mut watch = alpha.client.watch_after(Some("w/*"), last.as_ref()).await.unwrap();
@@ -551,7 +551,7 @@ async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
     else {
         panic!("{told:?}")
     };
-    assert!(reset.message.contains("another life"), "{reset:?}");
+    assert!(reset.message.contains("another run"), "{reset:?}");
     assert_eq!((one.key.as_str(), &one.content), ("w/1", &register("c")));
     assert_eq!((two.key.as_str(), &two.content), ("w/2", &register("b")));
     let told = ground.type_in("watch w/* --after nonsense").await.exits(2);

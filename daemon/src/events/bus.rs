@@ -395,11 +395,11 @@ mod tests {
             watchers.push((bus.changes(), bus.events(Level::Trace)));
             publish_set(&bus, &large);
         }
-        let (buffer, bytes) = {
+        let (count, bytes) = {
             let buffer = lock(&bus.changes.buffer);
             (buffer.items.len(), buffer.items.iter().map(Item::bytes).sum::<usize>())
         };
-        assert!(bytes <= WATCH_KEPT_BYTES_MAX && buffer > 200, "{buffer} changes of {bytes} bytes");
+        assert!(bytes <= WATCH_KEPT_BYTES_MAX && count > 200, "{count} changes of {bytes} bytes");
         let first = |at: usize| {
             let offset = watchers[at].0.offset();
             bus.changes.subscribe_at(offset).try_next().unwrap().map(|item| item.frame().as_ptr())

@@ -221,7 +221,7 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         DialFailure::Refused => To::Refused,
         DialFailure::TimedOut => To::TimedOut,
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
-        // A reset may also come from a door with too many before it, so it proves no death; the next dial will.
+        // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
         DialFailure::Reset | DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => {
             To::Other
         }

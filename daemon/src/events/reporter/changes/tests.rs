@@ -88,7 +88,7 @@ impl Watched {
             seen.extend(self.feed.toggled(NOW, &key, &stored, &self.replica, &names));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
-        prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, told as {:?}", changes, seen);
+        prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, converted to {:?}", changes, seen);
         for change in &seen {
             if let AppliedOp::Set { value } | AppliedOp::Merge { value } = &change.what {
                 prop_assert!(
