@@ -339,7 +339,7 @@ impl Engine {
     ///
     /// # Errors
     /// The disk's error. The write is retried.
-    pub(crate) async fn store_roll(&self) -> Result<(), String> {
+    pub(crate) async fn persist_access_list(&self) -> Result<(), String> {
         let is_stored = || self.query(|node, _, _| node.membership().is_stored());
         while !is_stored().await.map_err(|why| Failure::from(why).message)? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
@@ -415,7 +415,7 @@ impl Engine {
             .collect()
     }
 
-    /// The driver notices the end of a store only if all its threads end, and the DHT's store has two.
+    /// The driver detects the end of a store only if all its threads end, and the DHT's store has two.
     fn dead_thread(&self) -> Option<Problem> {
         let threads = lock(&self.threads);
         let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;

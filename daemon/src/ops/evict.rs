@@ -52,7 +52,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     };
     let after_ms = started.elapsed().as_millis() as u64;
     if !dry_run {
-        engine.store_roll().await.map_err(|why| {
+        engine.persist_access_list().await.map_err(|why| {
             let message = format!("{name} is evicted, but this machine could not store the eviction");
             Failure::new(Kind::Storage, message)
                 .because(why)

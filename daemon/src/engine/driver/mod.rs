@@ -435,10 +435,10 @@ impl Driver {
             }
             Output::AccessChanged(notices) => {
                 let roll = self.node.membership().roll();
-                let evicts = |notice: &Arc<AccessChange>| {
-                    matches!(**notice, AccessChange::Removal(_))
-                        && !notice.is_leave()
-                        && roll.eviction(&notice.node()).is_some()
+                let evicts = |change: &Arc<AccessChange>| {
+                    matches!(**change, AccessChange::Removal(_))
+                        && !change.is_leave()
+                        && roll.eviction(&change.node()).is_some()
                 };
                 // The evicted node may have an invite.
                 let ends_invites = notices.iter().any(evicts);
