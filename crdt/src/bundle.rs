@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Consecutive entries of one generation, from one commit, with their author's signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Fields")]
+#[serde(try_from = "UncheckedBundle")]
 pub struct Bundle {
     entries: Vec<Arc<Entry>>,
     signature: Signature,
@@ -25,7 +25,7 @@ pub struct Bundle {
 
 /// An unchecked [`Bundle`].
 #[derive(Deserialize)]
-struct Fields {
+struct UncheckedBundle {
     entries: Vec<Arc<Entry>>,
     signature: Signature,
 }
@@ -33,9 +33,9 @@ struct Fields {
 /// The placeholder signature of an unsigned bundle. It is valid under no key.
 pub const UNSIGNED: Signature = Signature::from_bytes([0; 64]);
 
-impl TryFrom<Fields> for Bundle {
+impl TryFrom<UncheckedBundle> for Bundle {
     type Error = &'static str;
-    fn try_from(Fields { entries, signature }: Fields) -> Result<Self, Self::Error> {
+    fn try_from(UncheckedBundle { entries, signature }: UncheckedBundle) -> Result<Self, Self::Error> {
         Bundle::new(entries, signature)
     }
 }
@@ -181,11 +181,11 @@ impl Signer {
 /// Checks signatures, and remembers the valid ones: a bundle arrives from several peers, and a check takes some fifty
 /// microseconds. Clones share their memory.
 #[derive(Debug, Clone, Default)]
-pub struct Verifier(Arc<Mutex<Valid>>);
+pub struct Verifier(Arc<Mutex<SignatureCache>>);
 
 /// Hashes of signed contents with their author and valid signature. Once `new` is full, it replaces `old`.
 #[derive(Debug, Default)]
-struct Valid {
+struct SignatureCache {
     new: BTreeSet<[u8; 32]>,
     old: BTreeSet<[u8; 32]>,
 }
@@ -221,7 +221,7 @@ impl Verifier {
     }
 }
 
-impl Valid {
+impl SignatureCache {
     fn contains(&self, hash: &[u8; 32]) -> bool {
         self.new.contains(hash) || self.old.contains(hash)
     }
@@ -314,7 +314,7 @@ mod tests {
         assert!(verifier.verify(&bundle, HERE) && verifier.verify(&bundle, HERE));
         let other = Bundle::new(bundle.entries.clone(), Signature::from_bytes([7; 64])).unwrap();
         assert!(!verifier.verify(&other, HERE));
-        let mut valid = Valid::default();
+        let mut valid = SignatureCache::default();
         (0..VERIFIED_SIGNATURES_MAX as u64 * 2).for_each(|n| {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&n.to_le_bytes());

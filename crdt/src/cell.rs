@@ -16,7 +16,7 @@ use chinwag_base::{Digest, Key, Value};
 pub struct Cell {
     pub(crate) register: Register,
     // Boxed, because most cells are registers. `None` if all of it is empty.
-    rest: Option<Box<Rest>>,
+    rest: Option<Box<OtherKinds>>,
     /// The digest of the live content, maintained by the replica.
     pub(crate) sum: Digest,
     /// Whether it has changed since the last checkpoint.
@@ -25,14 +25,14 @@ pub struct Cell {
 
 /// The content of a cell besides a register.
 #[derive(Debug, Clone, Default)]
-struct Rest {
+struct OtherKinds {
     set: Set,
     counter: Counter,
     flag: Flag,
     leases: Leases,
 }
 
-impl Rest {
+impl OtherKinds {
     fn is_empty(&self) -> bool {
         self.set.is_empty() && self.is_only_set()
     }
@@ -115,7 +115,7 @@ impl Cell {
         self.rest.iter().flat_map(|rest| rest.leases.iter())
     }
 
-    fn rest_mut(&mut self) -> &mut Rest {
+    fn rest_mut(&mut self) -> &mut OtherKinds {
         self.rest.get_or_insert_default()
     }
 
@@ -200,7 +200,7 @@ impl Cell {
     fn remove(&mut self, dots: &Dots, delta: &mut CellDelta<'_>) -> Removed {
         let mut removed = Removed::default();
         // A deleted set is dropped at once, without two searches and a hash per element.
-        let is_all = |rest: &mut Box<Rest>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
+        let is_all = |rest: &mut Box<OtherKinds>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
         if !self.register.is_live()
             && !dots.is_empty()
             && let Some(rest) = self.rest.take_if(is_all)
@@ -371,7 +371,7 @@ mod tests {
     use super::*;
     use crate::Replica;
     use crate::compact_dot::CompactDot;
-    use crate::register::Stored;
+    use crate::register::StoredValue;
     use crate::tests::world::{NOON, replica_id, set};
 
     /// The size of a register besides the text of key and value. Fixed here, so that an increase is a deliberate
@@ -380,9 +380,13 @@ mod tests {
     fn a_register_takes_few_bytes_besides_its_key_and_value() {
         let text = size_of::<Value>();
         assert_eq!(size_of::<CompactDot>(), 16, "the dot");
-        assert_eq!(size_of::<Stored>(), size_of::<CompactDot>() + size_of::<crate::Hlc>() + text);
-        assert_eq!(size_of::<Register>(), size_of::<Stored>() + 8, "and whether it is one value, or several");
-        let rest = size_of::<Option<Box<Rest>>>();
+        assert_eq!(size_of::<StoredValue>(), size_of::<CompactDot>() + size_of::<crate::Hlc>() + text);
+        assert_eq!(
+            size_of::<Register>(),
+            size_of::<StoredValue>() + 8,
+            "and whether it is one value, or several"
+        );
+        let rest = size_of::<Option<Box<OtherKinds>>>();
         assert_eq!(rest, 8);
         // The last 8 bytes are one flag and its padding.
         assert_eq!(size_of::<Cell>(), size_of::<Register>() + rest + size_of::<Digest>() + 8);

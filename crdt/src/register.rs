@@ -15,20 +15,20 @@ use std::cmp::Reverse;
 pub(crate) enum Register {
     #[default]
     Empty,
-    One(Stored),
+    One(StoredValue),
     /// Two or more, sorted by dot.
-    Many(Vec<Stored>),
+    Many(Vec<StoredValue>),
 }
 
 /// A value with its dot and clock time.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub(crate) struct StoredValue {
     pub(crate) value: Value,
     hlc: Hlc,
     compact: CompactDot,
 }
 
-impl Stored {
+impl StoredValue {
     pub(crate) fn dot(&self) -> Dot {
         self.compact.dot()
     }
@@ -43,7 +43,7 @@ impl Stored {
     }
 
     fn bytes(&self) -> usize {
-        size_of::<Stored>() + self.value.as_bytes().len()
+        size_of::<StoredValue>() + self.value.as_bytes().len()
     }
 
     fn term(&self, key: &Key) -> Digest {
@@ -65,7 +65,7 @@ impl Register {
     }
 
     /// All values, by dot.
-    pub(crate) fn stored(&self) -> &[Stored] {
+    pub(crate) fn stored(&self) -> &[StoredValue] {
         match self {
             Register::Empty => &[],
             Register::One(one) => std::slice::from_ref(one),
@@ -74,12 +74,12 @@ impl Register {
     }
 
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.stored().iter().map(Stored::dot)
+        self.stored().iter().map(StoredValue::dot)
     }
 
     pub(crate) fn insert(&mut self, Sibling { value, hlc, dot }: Sibling, delta: &mut CellDelta<'_>) {
         let Err(at) = self.find(dot) else { return };
-        let stored = Stored { value, hlc, compact: delta.compact(dot) };
+        let stored = StoredValue { value, hlc, compact: delta.compact(dot) };
         delta.add(|key| stored.term(key), stored.bytes());
         *self = match std::mem::take(self) {
             Register::Empty => Register::One(stored),
@@ -115,14 +115,14 @@ impl Register {
     }
 
     /// The value that readers see.
-    pub(crate) fn winner(&self) -> Option<&Stored> {
+    pub(crate) fn winner(&self) -> Option<&StoredValue> {
         self.stored().iter().max_by_key(|stored| stored.rank())
     }
 
     pub(crate) fn read(&self) -> Option<Read> {
-        let mut stored: Vec<&Stored> = self.stored().iter().collect();
+        let mut stored: Vec<&StoredValue> = self.stored().iter().collect();
         stored.sort_by_key(|stored| Reverse(stored.rank()));
-        let siblings: Vec<Sibling> = stored.into_iter().map(Stored::sibling).collect();
+        let siblings: Vec<Sibling> = stored.into_iter().map(StoredValue::sibling).collect();
         Some(Read::Register { value: siblings.first()?.value.clone(), siblings })
     }
 

@@ -26,17 +26,17 @@ pub(crate) struct CatchUp {
     /// Members that were online, but missed the last catch-up and have sent nothing since. They have got our writes through
     /// others, so their last clock is outdated.
     indirect: BTreeSet<NodeId>,
-    open: Option<Open>,
+    open: Option<ActiveCatchUp>,
 }
 
 /// A catch-up in progress.
 #[derive(Debug)]
-struct Open {
+struct ActiveCatchUp {
     began: Moment,
     /// Our clock without the writes that anti-entropy has brought since.
     baseline: Clock,
     /// The returning peers that still differ.
-    waiting: BTreeMap<NodeId, Returning>,
+    waiting: BTreeMap<NodeId, ReturningPeer>,
     /// The returning peers that have caught up, and when the last one did.
     done: BTreeSet<NodeId>,
     done_at: Moment,
@@ -51,7 +51,7 @@ struct Open {
 }
 
 #[derive(Debug)]
-struct Returning {
+struct ReturningPeer {
     /// Our clock when the peer connected.
     ours: Clock,
     /// Number of these writes that it lacked.
@@ -84,14 +84,14 @@ impl CatchUp {
         let last = state.last_clock(id).filter(|_| !was_indirect);
         let open = self.begin(cx, state);
         let lacked = last.map_or(0, |theirs| lacked(&open.baseline, theirs, id));
-        open.waiting.insert(id, Returning { ours: open.baseline.clone(), lacked, has_reported: false });
+        open.waiting.insert(id, ReturningPeer { ours: open.baseline.clone(), lacked, has_reported: false });
     }
 
-    fn begin(&mut self, cx: &mut Context, state: &State) -> &mut Open {
+    fn begin(&mut self, cx: &mut Context, state: &State) -> &mut ActiveCatchUp {
         let now = cx.now();
         let open = self.open.get_or_insert_with(|| {
             cx.event(Event::CatchUpBegan);
-            Open {
+            ActiveCatchUp {
                 began: now,
                 baseline: state.replica().clock().clone(),
                 waiting: BTreeMap::new(),
@@ -157,7 +157,7 @@ impl CatchUp {
     }
 }
 
-impl Open {
+impl ActiveCatchUp {
     fn is_over(&mut self, cx: &Context, state: &State) -> bool {
         // Stops at the first peer that still differs, so that an input costs one comparison.
         while let Some(first) = self.waiting.first_entry()
@@ -185,7 +185,7 @@ impl Open {
         self.done.contains(&id) || state.agrees(id)
     }
 
-    fn finish(&mut self, id: NodeId, returning: &Returning, now: Moment) {
+    fn finish(&mut self, id: NodeId, returning: &ReturningPeer, now: Moment) {
         self.done.insert(id);
         self.done_at = now;
         self.sent = self.sent.max(returning.lacked);
@@ -197,7 +197,7 @@ impl Open {
             return false;
         }
         self.check_at = cx.now() + cx.config().exchange_timeout;
-        let lacks = |(id, returning): (&NodeId, &Returning)| {
+        let lacks = |(id, returning): (&NodeId, &ReturningPeer)| {
             state.peers().get(id).map_or(0, |peer| returning.ours.count_minus(peer.known()))
         };
         let lacking = self.waiting.iter().map(lacks).fold(0, u64::saturating_add);
@@ -206,7 +206,7 @@ impl Open {
     }
 }
 
-impl Returning {
+impl ReturningPeer {
     /// Whether the peer holds what we held, and we hold what it has reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };

@@ -226,7 +226,7 @@ mod compact_context {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize)]
-    struct Borrowed<'a> {
+    struct ContextRef<'a> {
         #[serde(serialize_with = "compact::serialize")]
         clock: &'a Clock,
         pending_removals: &'a [(Dot, Key)],
@@ -234,7 +234,7 @@ mod compact_context {
     }
 
     #[derive(Deserialize)]
-    struct Owned {
+    struct OwnedContext {
         #[serde(deserialize_with = "compact::deserialize")]
         clock: Clock,
         pending_removals: Vec<(Dot, Key)>,
@@ -245,10 +245,8 @@ mod compact_context {
         context: &Option<TransferContext>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let borrowed = context.as_ref().map(|TransferContext { clock, pending_removals, floors }| Borrowed {
-            clock,
-            pending_removals,
-            floors,
+        let borrowed = context.as_ref().map(|TransferContext { clock, pending_removals, floors }| {
+            ContextRef { clock, pending_removals, floors }
         });
         borrowed.serialize(serializer)
     }
@@ -256,8 +254,8 @@ mod compact_context {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<TransferContext>, D::Error> {
-        let owned = Option::<Owned>::deserialize(deserializer)?;
-        Ok(owned.map(|Owned { clock, pending_removals, floors }| TransferContext {
+        let owned = Option::<OwnedContext>::deserialize(deserializer)?;
+        Ok(owned.map(|OwnedContext { clock, pending_removals, floors }| TransferContext {
             clock,
             pending_removals,
             floors,

@@ -71,7 +71,7 @@ pub(super) fn indices(hash: u64, len: usize) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let index = next;
         (index < len as u64).then(|| {
-            next = following(index, random());
+            next = next_index(index, random());
             index as usize
         })
     })
@@ -91,7 +91,7 @@ const FRACTION_BITS: u32 = 31;
 /// needs a power, whose last bit no standard defines; it is also only an approximation. Here, a floating-point square
 /// root only gives the starting point of the search.
 #[inline]
-fn following(index: u64, random: u64) -> u64 {
+fn next_index(index: u64, random: u64) -> u64 {
     // An odd multiple of 2^-31: the middle of one of 2^30 equal parts of (0, 1), and never 0.
     let fraction = random >> (u64::BITS - FRACTION_BITS) | 1;
     let passed = (index + 1) * (index + 2);
@@ -158,7 +158,7 @@ mod tests {
                 let product = |x: u64| u128::from(x + 1) * u128::from(x + 2);
                 product(x) * fraction >= product(index) << 31
             };
-            let next = following(index, random);
+            let next = next_index(index, random);
             prop_assert!(next > index && is_enough(next) && !is_enough(next - 1));
         }
 

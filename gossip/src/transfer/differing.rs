@@ -57,7 +57,7 @@ impl Differing {
 
 /// The result of decoding a sketch.
 #[derive(Debug)]
-pub(crate) enum Compared {
+pub(crate) enum SketchResult {
     Differing(Differing),
     /// This many symbols may be enough.
     Undecoded {
@@ -84,18 +84,18 @@ pub(crate) fn symbols_for(state: &State, peer: NodeId) -> usize {
 
 /// Which cells differ between the peer's sketch as of its context and ours now, once all entries covered by the context
 /// have been handled.
-pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> Compared {
+pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
     let mut decoder = Decoder::new(replica.sketch());
     if decoder.extend(symbols).is_err() {
-        return Compared::Undecodable;
+        return SketchResult::Undecodable;
     }
     if !decoder.is_decoded() {
-        return Compared::Undecoded { enough: replica.sketch().enough(symbols) };
+        return SketchResult::Undecoded { enough: replica.sketch().enough(symbols) };
     }
-    let Ok(difference) = decoder.finish() else { return Compared::Undecodable };
+    let Ok(difference) = decoder.finish() else { return SketchResult::Undecodable };
     let ours: BTreeSet<CellId> = difference.ours_only.into_iter().collect();
     // A malicious peer could name cells that we don't have.
     let (keys, all_found) = replica.keys_of(&ours);
     let theirs = difference.theirs_only.into_iter().collect();
-    if all_found { Compared::Differing(Differing::new(theirs, keys)) } else { Compared::Undecodable }
+    if all_found { SketchResult::Differing(Differing::new(theirs, keys)) } else { SketchResult::Undecodable }
 }

@@ -28,7 +28,7 @@ use crate::{AbandonReason, Event, Message, Refusal};
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, TRANSFER_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Extent, Replaced, Replica, Row, Slice, Symbol, TransferContext};
-use differing::{Compared, Differing};
+use differing::{Differing, SketchResult};
 use repair::Repair;
 use rows::is_saved_in;
 use std::collections::BTreeSet;
@@ -302,14 +302,14 @@ impl Transfer {
             Method::Opening { .. } | Method::ByRange => self.request_by_range(cx, replica, peer),
             Method::ByKey { differing, is_repair } => self.request_by_key(cx, peer, differing, is_repair),
             Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
-                Compared::Differing(differing) if differing.is_empty() => {
+                SketchResult::Differing(differing) if differing.is_empty() => {
                     self.rows.push((peer, Row::TransferCompleted))
                 }
-                Compared::Differing(differing) => {
+                SketchResult::Differing(differing) => {
                     request.of = Some(differing.len());
                     self.request_by_key(cx, peer, differing, false);
                 }
-                Compared::Undecoded { enough } => {
+                SketchResult::Undecoded { enough } => {
                     // Sending a cell is cheaper than four symbols. A peer that returned fewer symbols than requested
                     // has no more.
                     let len = enough.min(CELL_SYMBOLS_MAX).min(4 * cells + differing::SYMBOLS_MIN);
@@ -327,7 +327,7 @@ impl Transfer {
                         _ => self.request_by_range(cx, replica, peer),
                     }
                 }
-                Compared::Undecodable => self.request_by_range(cx, replica, peer),
+                SketchResult::Undecodable => self.request_by_range(cx, replica, peer),
             },
         }
     }

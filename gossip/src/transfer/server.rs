@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug, Default)]
 pub(crate) struct CellServer {
     /// At most one context per connected peer.
-    unsent: BTreeMap<NodeId, Unsent>,
+    unsent: BTreeMap<NodeId, UnsentContext>,
 }
 
 /// The pieces of a context that a peer hasn't requested yet, and the fields of the last message.
 #[derive(Debug)]
-struct Unsent {
+struct UnsentContext {
     pieces: VecDeque<TransferContext>,
     cells: u64,
     symbols: Vec<Symbol>,
@@ -40,12 +40,14 @@ impl CellServer {
             Message::Open { number, symbols, repair } => (number, open(replica, symbols, repair)),
             Message::NextPiece { number } => (number, unsent),
             Message::MoreSymbols { number, have, first, symbols } => {
-                match further(replica, have, first, symbols) {
+                match more_symbols(replica, have, first, symbols) {
                     Some(symbols) => return Ok(Message::Symbols { number, symbols }),
                     None => (number, open(replica, symbols, false)),
                 }
             }
-            Message::NextSlice { number, after } => return Ok(more(cx, replica, number, after.as_ref())),
+            Message::NextSlice { number, after } => {
+                return Ok(next_slice(cx, replica, number, after.as_ref()));
+            }
             Message::Cells { number, ids, keys } => return cells(cx, replica, number, &ids, keys),
             _ => return Err(Refusal::Unsolicited),
         };
@@ -65,7 +67,7 @@ impl CellServer {
 }
 
 /// The context of a state transfer, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
-fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
+fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
     if !repair && !replica.is_intact() {
         return None;
     }
@@ -82,18 +84,18 @@ fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<Unsent> {
     let pieces = context.into_pieces();
     // The encoding would round a clock with too many gaps down, and a context must not be sent in part.
     let is_exact = pieces.iter().all(|piece| piece.clock.encodes_exactly());
-    is_exact.then(|| Unsent { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
+    is_exact.then(|| UnsentContext { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
 /// More symbols of the sketch; `None` if our cells have changed since the context, so that a new one is needed.
-fn further(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
-    let mut further = first_symbols(replica, symbols);
-    let is_unchanged = replica.is_intact() && further.first() == Some(&first) && have <= symbols;
-    is_unchanged.then(|| further.split_off(have as usize))
+fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
+    let mut more_symbols = first_symbols(replica, symbols);
+    let is_unchanged = replica.is_intact() && more_symbols.first() == Some(&first) && have <= symbols;
+    is_unchanged.then(|| more_symbols.split_off(have as usize))
 }
 
 /// The next cells in key order.
-fn more(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
+fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
     if !replica.is_intact() {
         return unavailable(number);
     }
