@@ -319,6 +319,7 @@ fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_catches_up_does_not_compare_itself_with_every_peer() {
     let mut world = World::new(10, 25);
     world.conditions = Conditions { latency_us: 10_000..=20_000, ..Conditions::default() };

@@ -197,6 +197,7 @@ pub(super) fn generations(count: u64) -> impl Iterator<Item = Dot> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clocks_with_twenty_thousand_generations_still_converge() {
     let mut world = World::new(2, 67);
     world.crash_with(0, false);

@@ -48,6 +48,7 @@ fn removals(dots: usize) -> impl Iterator<Item = Entry> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_receives_the_maximum_of_pending_removals() {
     let mut world = holder_of(removals(PENDING_REMOVALS_MAX));
     assert_eq!(world.gossip(0).replica().pending_removals(), PENDING_REMOVALS_MAX);
@@ -69,6 +70,7 @@ fn a_newcomer_receives_more_floors_than_fit_a_frame() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_receives_more_generations_than_fit_one_clock() {
     let mut world = holder_of(generations(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);

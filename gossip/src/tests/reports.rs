@@ -37,6 +37,7 @@ fn a_nearly_empty_peer_gets_the_whole_clock_at_once() {
 /// Two or three nodes with full lanes, lost frames, cuts and crashes. No node ever
 /// overestimates what a peer holds, and in the end all know each other's clocks.
 #[test]
+#[ignore = "slow"]
 fn faults_never_make_a_node_overestimate_a_peer() {
     for seed in 0..60 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);

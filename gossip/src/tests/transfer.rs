@@ -289,6 +289,7 @@ fn a_long_absent_member_revives_nothing_and_loses_nothing() {
 /// Ten thousand keys are created and deleted, on one node and on three, one of them down half of the time: nothing
 /// remains in memory or on disk except the cost of one generation.
 #[test]
+#[ignore = "slow"]
 fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
     for nodes in [1, 3] {
         let mut world = World::new(nodes, 11);

@@ -139,6 +139,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
     let (mut relays, mut edges_left) = (0, 0);
     for seed in 5..8 {

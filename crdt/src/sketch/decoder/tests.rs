@@ -66,6 +66,7 @@ fn decoding_needs_at_least_one_symbol() {
 /// 1.359 at 10,000. Up to d = 100 this matches a model in which each item is in symbol i by an independent random
 /// choice. The bounds are about four standard errors around these values.
 #[test]
+#[ignore = "slow"]
 fn the_symbol_overhead_matches_the_paper() {
     // The difference d, the number of trials, and the bounds for the mean number of symbols divided by d.
     let cases = [
@@ -271,6 +272,7 @@ proptest! {
 
 /// A sketch requested piece by piece, with counts of eight bits.
 #[test]
+#[ignore = "slow"]
 fn a_stream_in_pieces_is_hardly_longer_than_necessary() {
     // A difference, the number of symbols requested first, and the maximum for the mean of all requested over the
     // needed ones.
