@@ -10,8 +10,8 @@
 mod direct;
 mod gateway;
 mod mapped;
-mod meeting;
 mod relayed;
+mod rendezvous;
 mod testbed;
 
 use crate::support::{agree, eventually, incr, so};

@@ -1,4 +1,4 @@
-//! The meeting place, in a BitTorrent DHT of the test's own. `daemon/src/net/nat/rendezvous.rs` tests that only its reader opens a note.
+//! Rendezvous through a private BitTorrent DHT. The encryption is tested in `daemon/src/net/nat/rendezvous.rs`.
 
 use super::testbed::Internet;
 use super::testbed::Site::{Easy, Server};
@@ -28,7 +28,7 @@ async fn laptops_that_have_both_moved_meet_through_the_bittorrent_dht() {
     let meet = async {
         let has_met = async || via(&bob, &cyn).await.ok_or_else(String::new);
         eventually_within(Duration::from_secs(180), "they meet", has_met).await;
-        figure("both have moved, through the meeting place", begun.elapsed(), 90);
+        figure("both have moved, through rendezvous", begun.elapsed(), 90);
     };
     under_load(&[&bob, &cyn], 1, meet).await;
     assert!(!bob.told("rendezvous.found").is_empty() && !cyn.told("rendezvous.found").is_empty());
