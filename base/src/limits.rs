@@ -146,12 +146,12 @@ pub const ADDRESSES_MAX: usize = 16;
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence per member: the rounds before a verdict, and what followed.
 pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
-/// Reach requests (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
-pub const REACH_REQUESTS_MAX: usize = 16;
-/// Reach requests of one peer that a member processes at a time.
-pub const REACH_REQUESTS_PER_PEER_MAX: usize = 2;
-/// Reach requests remembered for some seconds, to recognise duplicates.
-pub const REACH_REQUESTS_SEEN_MAX: usize = 256;
+/// Reach queries (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
+pub const REACH_QUERIES_MAX: usize = 16;
+/// Reach queries of one peer that a member processes at a time.
+pub const REACH_QUERIES_PER_PEER_MAX: usize = 2;
+/// Reach queries remembered for some seconds, to recognise duplicates.
+pub const REACH_QUERIES_SEEN_MAX: usize = 256;
 /// Silent members listed in one reach report. It also contains the number of further ones.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.

@@ -91,7 +91,7 @@ pub enum Input {
     /// The wall clock, about once a second: the membership of a guest ends by it.
     Wall(WallTime),
     /// Access changes that were signed on this node, or that a peer showed when it refused us.
-    Notices(Vec<Arc<AccessChange>>),
+    AccessChanges(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
         /// Its serial number.

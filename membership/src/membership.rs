@@ -62,7 +62,7 @@ impl Membership {
         let id = me.keypair.id();
         // Only the founder is rightly alone at its first start.
         let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
-        let access = Access::new(me.grant, &stored.notices);
+        let access = Access::new(me.grant, &stored.access_changes);
         me.grant = access.own_grant().clone();
         let mut this = Membership {
             cx: Context::new(config, id, seed, now),
@@ -131,7 +131,7 @@ impl Core for Membership {
             Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted),
             Input::Reach { request } => self.reach.start(cx, view, request),
             Input::Wall(wall) => access::on_wall(cx, view, wall),
-            Input::Notices(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
+            Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
             Input::Stored { serial } => {
                 self.snapshots.on_stored(serial);
                 if let Some(leaves) = self.leaves.take_stored(serial) {
@@ -394,14 +394,14 @@ impl Membership {
             Message::Want(ids) => self.view_sync.on_want(cx, view, from, &ids),
             Message::Hello(hello) => self.on_hello(from, &hello),
             Message::Summary(summary) => {
-                self.access_sync.on_digest(cx, view, from, summary.roll);
+                self.access_sync.on_digest(cx, view, from, summary.access_list);
                 self.view_sync.on_summary(cx, view, from, &summary);
             }
             Message::Parts(parts) => {
                 let differing = self.view_sync.on_parts(cx, view, from, parts);
                 self.merge_updates(from, differing);
             }
-            Message::Notices(changes) => self.on_access_changes(from, changes),
+            Message::AccessChanges(changes) => self.on_access_changes(from, changes),
             Message::Leaving { nonce } => self.leaves.on_leaving(cx, from, nonce),
             Message::LeavingAck { nonce, is_leaving } => self.leaves.on_ack(view, from, nonce, is_leaving),
             Message::HolePunch(request) => self.nat.on_hole_punch(cx, view, from, request),
@@ -488,7 +488,7 @@ impl Membership {
         if hello.record.id() != from {
             return self.cx.refuse_frame(from, "a hello with another member's record");
         }
-        self.access_sync.on_digest(&mut self.cx, &self.view, from, hello.roll);
+        self.access_sync.on_digest(&mut self.cx, &self.view, from, hello.access_list);
         merge::record(&mut self.cx, &mut self.view, from, hello.record.clone());
         self.apply_effects();
         self.dialer.drop_seed(&from);
@@ -639,7 +639,7 @@ impl Membership {
 /// Queries about access and leaving.
 impl Membership {
     /// The access list: evictions, leaves, and grants issued after a member joined.
-    pub fn roll(&self) -> &AccessList {
+    pub fn access_list(&self) -> &AccessList {
         self.view.access().list()
     }
 
@@ -673,7 +673,7 @@ impl Membership {
         self.leaves.is_leaving_too(peer)
     }
 
-    /// Signs this node's leave. It has no effect until it is passed to [`Input::Leave`], or to [`Input::Notices`] to
+    /// Signs this node's leave. It has no effect until it is passed to [`Input::Leave`], or to [`Input::AccessChanges`] to
     /// leave without a peer's confirmation.
     pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         self.local.sign_leave(at)

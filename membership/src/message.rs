@@ -41,7 +41,7 @@ pub enum Message {
     /// One member's report on a reach query, on its way back to the origin. Bulk lane.
     ReachReply(ReachReply),
     /// Access changes. Gossip lane while they are new, bulk lane to a newly connected peer.
-    Notices(Vec<Arc<AccessChange>>),
+    AccessChanges(Vec<Arc<AccessChange>>),
     /// A hole-punch request: asks a member to dial the sender. Probe lane.
     HolePunch(HolePunch),
     /// The [`Message::View`] frames before this one had all members. Bulk lane.
@@ -210,7 +210,7 @@ pub struct Hello {
     /// Digest of the sender's view and access list.
     pub digest: Digest,
     /// Digest of the sender's access list. If it differs, each side sends the other its access changes.
-    pub roll: Digest,
+    pub access_list: Digest,
     /// Whether the sender knows no other live member, or may lack members; it is then sent the whole view.
     pub newcomer: bool,
 }
@@ -223,7 +223,7 @@ pub struct Summary {
     /// One shortened digest per part.
     pub parts: Vec<u64>,
     /// Digest of the sender's access list.
-    pub roll: Digest,
+    pub access_list: Digest,
 }
 
 /// All members in some parts of a view.
@@ -299,7 +299,7 @@ impl Update {
     pub fn id(&self) -> NodeId {
         match self {
             Update::Record(record) | Update::Offline(record) => record.id(),
-            Update::Version(brief) => brief.id,
+            Update::Version(member) => member.id,
             Update::Claim(claim) => claim.id,
         }
     }
@@ -308,7 +308,7 @@ impl Update {
     pub fn version(&self) -> Version {
         match self {
             Update::Record(record) | Update::Offline(record) => record.version(),
-            Update::Version(brief) => brief.version,
+            Update::Version(member) => member.version,
             Update::Claim(claim) => claim.version(),
         }
     }
@@ -347,13 +347,13 @@ impl Message {
             Message::View(_) => 7,
             Message::ReachQuery(_) => 8,
             Message::ReachReply(_) => 9,
-            Message::Notices(_) => 10,
+            Message::AccessChanges(_) => 10,
             Message::ViewEnd => 11,
             Message::Leaving { .. } => 12,
             Message::LeavingAck { .. } => 13,
-            Message::PingReq(verify) => 64 + subject(&verify.subject),
-            Message::PingReqReply(finding) => 128 + subject(&finding.subject),
-            Message::HolePunch(knock) => 192 + (subject(&knock.from) ^ subject(&knock.to)),
+            Message::PingReq(request) => 64 + subject(&request.subject),
+            Message::PingReqReply(reply) => 128 + subject(&reply.subject),
+            Message::HolePunch(request) => 192 + (subject(&request.from) ^ subject(&request.to)),
         }
     }
 
@@ -369,11 +369,13 @@ impl Message {
             Message::Want(ids) => 4 + 32 * ids.len(),
             Message::Hello(hello) => 1 + 2 * 19 + 1 + hello.record.weight(),
             Message::Summary(summary) => 6 + 19 + 9 * summary.parts.len(),
-            Message::Notices(notices) => 4 + notices.iter().map(|notice| notice.weight()).sum::<usize>(),
+            Message::AccessChanges(changes) => {
+                4 + changes.iter().map(|change| change.weight()).sum::<usize>()
+            }
             Message::ReachQuery(_) => 1 + 32 + 9,
             Message::ViewEnd | Message::Leaving { .. } | Message::LeavingAck { .. } => 1 + 9 + 1,
             Message::HolePunch(_) => 1 + 32 + 32,
-            Message::ReachReply(answer) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * answer.report.unreachable.len() + 5,
+            Message::ReachReply(reply) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * reply.report.unreachable.len() + 5,
             Message::Parts(parts) => 10 + 3 * parts.parts.len() + VERSION_BYTES * parts.members.len(),
         }
     }
@@ -393,9 +395,9 @@ impl Message {
             | Message::Leaving { .. }
             | Message::LeavingAck { .. }
             | Message::HolePunch(_) => true,
-            Message::ReachReply(answer) => answer.report.unreachable.len() <= REACH_SILENT_MAX,
+            Message::ReachReply(reply) => reply.report.unreachable.len() <= REACH_SILENT_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
-            Message::Notices(notices) => notices.len() <= ACCESS_CHANGES_PER_FRAME_MAX,
+            Message::AccessChanges(changes) => changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX,
             Message::Summary(s) => s.bits <= PARTS_BITS_MAX && s.parts.len() == 1 << s.bits,
             Message::Parts(p) => {
                 p.bits <= PARTS_BITS_MAX

@@ -121,7 +121,7 @@ impl Leave {
         gossip: &Gossip,
         dht: &Dht,
     ) -> Step {
-        let has_left = membership.roll().leave(&membership.me()).is_some();
+        let has_left = membership.access_list().leave(&membership.me()).is_some();
         let lost = match &mut self.phase {
             Phase::Unconfirmed { .. } => return Step::Wait,
             &mut Phase::Confirming { lost, until } => {
@@ -155,7 +155,7 @@ impl Leave {
             let record = || membership.records().find(|record| record.id() == *peer);
             membership.is_leaving_too(peer) != Some(true)
                 && record().is_some_and(|record| {
-                    membership.roll().grant(record.grant()).is_ok_and(is_lasting_writer)
+                    membership.access_list().grant(record.grant()).is_ok_and(is_lasting_writer)
                 })
         };
         let has_all = |peer: NodeId| {

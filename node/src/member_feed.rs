@@ -126,7 +126,7 @@ impl MemberFeed {
 
 /// Passes on the writers and the expired guests, which follow from the access list.
 pub(crate) fn pass_access(now: Moment, membership: &Membership, gossip: &mut Gossip, dht: &mut Dht) {
-    let writers: BTreeSet<NodeId> = membership.roll().writers().collect();
+    let writers: BTreeSet<NodeId> = membership.access_list().writers().collect();
     gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
     dht.handle(now, chinwag_dht::Input::Writers(writers));
     pass_expired_guests(now, membership, gossip);

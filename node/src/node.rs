@@ -249,7 +249,7 @@ impl Node {
             Step::Send => self.membership.handle(now, chinwag_membership::Input::Leave(signed())),
             Step::Finish(result) => {
                 if let Ok(Left { is_confirmed: false, .. }) = result {
-                    self.membership.handle(now, chinwag_membership::Input::Notices(vec![signed()]));
+                    self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
                 }
                 // After a success, peers that ask must still learn that this node is leaving.
                 match result {
@@ -266,7 +266,7 @@ impl Node {
     /// Whether this node has sent its leave. A peer must not count on its copy of anything from then on.
     fn has_sent_leave(&self) -> bool {
         self.leave.as_ref().is_some_and(Leave::is_sent)
-            || self.membership.roll().leave(&self.membership.me()).is_some()
+            || self.membership.access_list().leave(&self.membership.me()).is_some()
     }
 
     /// The ages to store for the next process, regularly and at the end; `None` until the replicated state is recovered. It
@@ -385,7 +385,7 @@ impl Node {
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
             From::Store { serial, members } => Output::Store { serial, members },
-            From::AccessChanged(notices) => Output::AccessChanged(notices),
+            From::AccessChanged(access_changes) => Output::AccessChanged(access_changes),
             From::ShutdownReady => Output::ShutdownReady,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
             From::Event(event) => Output::Event(Event::Membership(event)),

@@ -140,10 +140,12 @@ impl World {
         if admits(from, to) && admits(to, from) {
             return self.connect(from, to);
         }
-        if let Some(removal) = self.node(to).membership().roll().grant(&self.grants[&from]).err().cloned() {
+        if let Some(removal) =
+            self.node(to).membership().access_list().grant(&self.grants[&from]).err().cloned()
+        {
             self.input(
                 from,
-                Membership::Notices(vec![Arc::new(chinwag_base::AccessChange::Removal(removal))]),
+                Membership::AccessChanges(vec![Arc::new(chinwag_base::AccessChange::Removal(removal))]),
             );
         }
     }
@@ -425,7 +427,7 @@ fn the_longest_probe_frames_fit_their_lane() {
         let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {
             if message.weight() <= max {
-                // However full the frame is, the reserved head has room for the envelope.
+                // However full the frame is, the reserved head has space for the envelope.
                 let bytes = wire::encode(&wire::Frame::Membership(message.clone()));
                 assert!(bytes.len() <= message.weight(), "{} {}", bytes.len(), message.weight());
                 longest = longest.max(bytes.len());

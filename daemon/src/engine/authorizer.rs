@@ -24,7 +24,7 @@ pub(crate) struct Authorizer {
     keypair: Keypair,
     /// This node's grant as it was issued.
     grant: Grant,
-    roll: Arc<Mutex<AccessList>>,
+    access_list: Arc<Mutex<AccessList>>,
     storage: Storage,
     events: EventSink,
 }
@@ -33,27 +33,27 @@ impl Authorizer {
     pub(crate) fn new(
         keypair: Keypair,
         grant: Grant,
-        notices: &[Arc<AccessChange>],
+        access_changes: &[Arc<AccessChange>],
         storage: Storage,
         events: EventSink,
     ) -> Self {
-        let roll = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), notices)));
-        Authorizer { keypair, grant, roll, storage, events }
+        let access_list = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), access_changes)));
+        Authorizer { keypair, grant, access_list, storage, events }
     }
 
     /// Replaces the access list.
-    pub(crate) fn update(&self, roll: AccessList) {
-        *lock(&self.roll) = roll;
+    pub(crate) fn update(&self, access_list: AccessList) {
+        *lock(&self.access_list) = access_list;
     }
 
     /// Checks that this node is still a member. See [`check_member`].
     pub(crate) fn check_member(&self, credentials: &Credentials) -> Result<(), Failure> {
-        check_member(&lock(&self.roll), credentials, self.now())
+        check_member(&lock(&self.access_list), credentials, self.now())
     }
 
     /// A copy of the access list.
-    pub(crate) fn roll(&self) -> AccessList {
-        lock(&self.roll).clone()
+    pub(crate) fn access_list(&self) -> AccessList {
+        lock(&self.access_list).clone()
     }
 
     /// Signs a grant for `node`.
@@ -74,16 +74,16 @@ impl Authorizer {
 ///
 /// # Errors
 /// `not_member`, with the reason. The last hint explains how to rejoin.
-fn check_member(roll: &AccessList, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
+fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
     let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
-    Err(match roll.rights(&credentials.grant, now) {
+    Err(match access_list.rights(&credentials.grant, now) {
         Ok(_) => return Ok(()),
         Err(Exclusion::Ended(_)) => {
             refused(format!("this node was a guest of {overlay}, and its time is over"))
                 .hint("ask an admin to prolong it: chinwag grant NAME --for 30d")
         }
-        Err(Exclusion::Removed(_)) if roll.leave(&credentials.grant.node()).is_some() => {
+        Err(Exclusion::Removed(_)) if access_list.leave(&credentials.grant.node()).is_some() => {
             refused(format!("this node has left {overlay}")).hint(JOIN_AGAIN)
         }
         Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
@@ -99,8 +99,12 @@ fn check_member(roll: &AccessList, credentials: &Credentials, now: WallTime) -> 
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
-    check_member(&AccessList::recovered(credentials.overlay(), &stored.notices), &credentials, clock::wall())
-        .err()
+    check_member(
+        &AccessList::recovered(credentials.overlay(), &stored.access_changes),
+        &credentials,
+        clock::wall(),
+    )
+    .err()
 }
 
 impl Admission for Authorizer {
@@ -109,7 +113,7 @@ impl Admission for Authorizer {
     }
 
     fn grant(&self) -> Grant {
-        lock(&self.roll).rights(&self.grant, self.now()).unwrap_or(&self.grant).clone()
+        lock(&self.access_list).rights(&self.grant, self.now()).unwrap_or(&self.grant).clone()
     }
 
     fn now(&self) -> WallTime {
@@ -117,18 +121,19 @@ impl Admission for Authorizer {
     }
 
     fn eviction(&self, presented: &Grant) -> Option<Box<Removal>> {
-        lock(&self.roll).grant(presented).err().cloned().map(Box::new)
+        lock(&self.access_list).grant(presented).err().cloned().map(Box::new)
     }
 
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         let proof = match proof {
             Proof::Grant(grant) => {
                 let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
-                let admitted = admitted.and_then(|_| match lock(&self.roll).rights(&grant, self.now()) {
-                    Ok(_) => Ok(Admitted::Member(Box::new(grant.clone()))),
-                    Err(Exclusion::Removed(_)) => Err(RefusalReason::Revoked),
-                    Err(Exclusion::Ended(_)) => Err(RefusalReason::Expired),
-                });
+                let admitted =
+                    admitted.and_then(|_| match lock(&self.access_list).rights(&grant, self.now()) {
+                        Ok(_) => Ok(Admitted::Member(Box::new(grant.clone()))),
+                        Err(Exclusion::Removed(_)) => Err(RefusalReason::Revoked),
+                        Err(Exclusion::Ended(_)) => Err(RefusalReason::Expired),
+                    });
                 return std::future::ready(admitted).boxed();
             }
             Proof::Invite(proof) => proof,
@@ -136,7 +141,7 @@ impl Admission for Authorizer {
         let authorizer = self.clone();
         let presented = Shown { proof, joiner: peer, inviter: self.keypair.id() };
         async move {
-            if lock(&authorizer.roll).eviction(&peer).is_some() {
+            if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a

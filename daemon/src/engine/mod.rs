@@ -141,7 +141,7 @@ impl Engine {
         let authorizer = Authorizer::new(
             keypair.clone(),
             grant.clone(),
-            &members.notices,
+            &members.access_changes,
             storage.clone(),
             events.clone(),
         );

@@ -37,11 +37,11 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     }
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
-    let (notices, renewed) =
+    let (access_changes, renewed) =
         sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
     let started = Instant::now();
     if !dry_run {
-        engine.send(Command::Input(Input::Notices(notices).into()))?;
+        engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
     }
     let (informed, connected) = loop {
         let (informed, connected) = count_acks(&engine, id).await?;
@@ -114,7 +114,7 @@ fn sign_changes(
             not_admin(engine, overlay, why).hint(with_code)
         })?,
     };
-    let before = engine.authorizer().roll();
+    let before = engine.authorizer().access_list();
     let mut after = before.clone();
     let eviction = Arc::new(AccessChange::Removal(eviction));
     after
@@ -133,13 +133,13 @@ fn sign_changes(
             )));
     }
 
-    let mut notices = Vec::new();
+    let mut access_changes = Vec::new();
     // An eviction by the root may void this node's own grant, if the evicted admin had signed it.
     let own = match (root, after.grant(&own)) {
         (Some(_), Ok(grant)) if grant.role() == Role::Admin => grant.clone(),
         (Some(RootCode(root)), _) => {
             let own = Grant::by_root(root, me.id(), Role::Admin);
-            notices.push(AccessChange::Grant(own.clone()));
+            access_changes.push(AccessChange::Grant(own.clone()));
             own
         }
         (None, _) => own,
@@ -154,7 +154,7 @@ fn sign_changes(
         if before.admits(announced) && !after.admits(announced) && is_renewed(&announced.node()) {
             let terms = before.grants(announced).map(|old| (old.role().min(Role::Member), old.until()));
             for (role, until) in terms.collect::<BTreeSet<_>>() {
-                notices.push(grant(announced.node(), role, until)?);
+                access_changes.push(grant(announced.node(), role, until)?);
             }
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
@@ -165,10 +165,10 @@ fn sign_changes(
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
             Some(announced) if after.admits(announced) => {}
             Some(announced) => {
-                notices.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
+                access_changes.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
             }
             // It was evicted before this node joined, so its role is unknown.
-            None => notices.push(grant(*node, Role::Reader, None)?),
+            None => access_changes.push(grant(*node, Role::Reader, None)?),
         }
     }
     let must_evict_again = |evicted: &&Removal| {
@@ -179,9 +179,9 @@ fn sign_changes(
         let (id, name) = (evicted.node(), evicted.name().clone());
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });
         let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
-        notices.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
+        access_changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
     }
-    let mut notices: Vec<Arc<AccessChange>> = notices.into_iter().map(Arc::new).collect();
-    notices.push(eviction);
-    Ok((notices, renewed))
+    let mut access_changes: Vec<Arc<AccessChange>> = access_changes.into_iter().map(Arc::new).collect();
+    access_changes.push(eviction);
+    Ok((access_changes, renewed))
 }

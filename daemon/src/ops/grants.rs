@@ -24,22 +24,22 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
     require_overlay(&engine)?;
-    let (members, roll) = (announced_grants(&engine).await?, engine.authorizer().roll());
+    let (members, access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
         Some((name, _)) => name.to_string(),
-        None => roll.eviction(&id).map_or_else(|| id.short(), |eviction| eviction.name().to_string()),
+        None => access_list.eviction(&id).map_or_else(|| id.short(), |eviction| eviction.name().to_string()),
     };
     let mut rows: Vec<GrantRow> = Vec::new();
     for (member, announced) in &members {
-        let Some(grant) = effective_grant(&roll, announced, clock::wall()) else { continue };
+        let Some(grant) = effective_grant(&access_list, announced, clock::wall()) else { continue };
         rows.push(grant_row(member.to_string(), grant, name(grant.signer(), grant.is_by_root())));
     }
     rows.sort_by(|a, b| {
         (a.rank.unwrap_or(usize::MAX), &a.name).cmp(&(b.rank.unwrap_or(usize::MAX), &b.name))
     });
     let is_member = |id: &NodeId| rows.iter().any(|row| row.id == *id);
-    let evicted = roll.evicted().filter(|eviction| !is_member(&eviction.node()));
+    let evicted = access_list.evicted().filter(|eviction| !is_member(&eviction.node()));
     let evicted: Vec<GrantRow> = evicted
         .map(|eviction| GrantRow {
             name: eviction.name().to_string(),
@@ -56,8 +56,12 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
 }
 
 /// Returns the grant that determines a node's rights: for an expired guest the one that expired last, for a removed node `None`.
-fn effective_grant<'a>(roll: &'a AccessList, announced: &'a Grant, now: WallTime) -> Option<&'a Grant> {
-    match roll.rights(announced, now) {
+fn effective_grant<'a>(
+    access_list: &'a AccessList,
+    announced: &'a Grant,
+    now: WallTime,
+) -> Option<&'a Grant> {
+    match access_list.rights(announced, now) {
         Ok(grant) | Err(Exclusion::Ended(grant)) => Some(grant),
         Err(Exclusion::Removed(_)) => None,
     }
@@ -86,30 +90,31 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     let engine = state.member_engine().await?;
     let overlay = require_overlay(&engine)?;
     let NamedNode { name, id } = resolve_with_former(&engine, request.member.clone(), "grant").await?;
-    let (members, mut roll, now) =
-        (announced_grants(&engine).await?, engine.authorizer().roll(), clock::wall());
+    let (members, mut access_list, now) =
+        (announced_grants(&engine).await?, engine.authorizer().access_list(), clock::wall());
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);
-    let Some((announced, before)) =
-        announced.and_then(|announced| Some((announced, effective_grant(&roll, announced, now)?.clone())))
+    let Some((announced, before)) = announced
+        .and_then(|announced| Some((announced, effective_grant(&access_list, announced, now)?.clone())))
     else {
         return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
             .hint("invite it again: chinwag invite"));
     };
     let (role, until) = new_terms(&name, &before, &request, now)?;
     let grant = engine.authorizer().issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
-    let mut notices = vec![Arc::new(AccessChange::Grant(grant.clone()))];
+    let mut access_changes = vec![Arc::new(AccessChange::Grant(grant.clone()))];
     // The member will announce the new grant. Its peers still need the old one if that lasts longer or has a higher role.
     if !covers(&grant, announced) {
-        notices.insert(0, Arc::new(AccessChange::Grant(announced.clone())));
+        access_changes.insert(0, Arc::new(AccessChange::Grant(announced.clone())));
     }
-    roll.merge(overlay.overlay(), notices.clone())
+    access_list
+        .merge(overlay.overlay(), access_changes.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    if roll.rights(announced, now) != Ok(&grant) {
+    if access_list.rights(announced, now) != Ok(&grant) {
         return Err(Failure::new(Kind::Refused, format!("{name} has this grant or a better one already"))
             .because("a grant never takes rights away")
             .hint(format!("to take them away: chinwag evict {name}, and then chinwag invite")));
     }
-    engine.send(Command::Input(Input::Notices(notices).into()))?;
+    engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
     let by = engine.id();
     let by = engine.query(move |_, reporter, _| reporter.name(&by)).await?;
     Ok(grant_row(name, &grant, by))

@@ -108,7 +108,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             .hint("start another member, which sends the list")
             .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
     }
-    if !engine.authorizer().roll().has_capacity() {
+    if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its access list has no capacity to record the removal of more members")
             .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));

@@ -23,7 +23,7 @@ pub(crate) async fn leave(
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
     };
     // No member accepts data from an evicted node or an expired guest. A node that has left may still have to erase its key.
-    if !force && engine.authorizer().roll().leave(&engine.id()).is_none() {
+    if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
     let until = timeout.map(|timeout| clock::now() + timeout);

@@ -65,8 +65,8 @@ pub(super) async fn resolve_with_former(
     });
     let former = former.await?.into_iter();
     // Evicted nodes count too: evicting one again with the root code makes this node an admin.
-    let roll = engine.authorizer().roll();
-    let evicted = roll.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
+    let access_list = engine.authorizer().access_list();
+    let evicted = access_list.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
     let matching: BTreeMap<NodeId, String> =
         former.chain(evicted).filter(|(_, name)| *name == member).collect();
     let id = names::find(&matching.into_iter().collect::<Vec<_>>(), &member)?;

@@ -52,11 +52,11 @@ pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
     let kind = |removal: &chinwag_base::Removal| {
         if removal.is_leave() { RemovalReason::Left } else { RemovalReason::Evicted }
     };
-    let roll = membership.roll();
+    let access_list = membership.access_list();
     let removed =
-        roll.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
+        access_list.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
     let known = membership.former_records().filter_map(|record| {
-        let (removal, at) = match roll.grant(record.grant()) {
+        let (removal, at) = match access_list.grant(record.grant()) {
             Ok(grant) => (RemovalReason::Expired, grant.until()?),
             Err(removal) => (kind(removal), removal.at()),
         };

@@ -134,7 +134,7 @@ mod tests {
         let node = Keypair::from_secret([2; 32]).id();
         let eviction = Removal::by_root(&root(), node, "bob".parse().unwrap(), WallTime::default());
         Arc::new(StoredMembers {
-            notices: vec![Arc::new(AccessChange::Removal(eviction))],
+            access_changes: vec![Arc::new(AccessChange::Removal(eviction))],
             ..Default::default()
         })
     }

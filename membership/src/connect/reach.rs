@@ -20,7 +20,7 @@ use crate::message::{
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::limits::{
-    REACH_REQUESTS_MAX, REACH_REQUESTS_PER_PEER_MAX, REACH_REQUESTS_SEEN_MAX, REACH_SILENT_MAX,
+    REACH_QUERIES_MAX, REACH_QUERIES_PER_PEER_MAX, REACH_QUERIES_SEEN_MAX, REACH_SILENT_MAX,
 };
 use chinwag_base::{Lane, Moment, NodeId, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +91,7 @@ impl TrackedQuery {
 impl ReachQueries {
     /// Starts a query for a client. Answered by [`Reply::Reach`].
     pub(crate) fn start(&mut self, cx: &mut Context, view: &View, request: RequestId) {
-        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= REACH_REQUESTS_PER_PEER_MAX {
+        if self.0.iter().filter(|tracked| tracked.own.is_some()).count() >= REACH_QUERIES_PER_PEER_MAX {
             return cx.output(Output::Reply { request, reply: Reply::Reach(None) });
         }
         let query = ReachQuery { origin: cx.me(), number: cx.nonce() };
@@ -244,9 +244,9 @@ impl ReachQueries {
     fn has_capacity_for(&self, origin: NodeId) -> bool {
         let open = self.0.iter().filter(|tracked| tracked.own.is_none() && tracked.report.is_none());
         let of_origin = open.clone().filter(|tracked| tracked.query.origin == origin).count();
-        open.count() < REACH_REQUESTS_MAX
-            && of_origin < REACH_REQUESTS_PER_PEER_MAX
-            && self.0.len() < REACH_REQUESTS_SEEN_MAX
+        open.count() < REACH_QUERIES_MAX
+            && of_origin < REACH_QUERIES_PER_PEER_MAX
+            && self.0.len() < REACH_QUERIES_SEEN_MAX
     }
 }
 

@@ -74,6 +74,6 @@ impl AccessSync {
 
 fn send(cx: &mut Context, to: NodeId, lane: Lane, changes: &[Arc<AccessChange>]) {
     for changes in changes.chunks(ACCESS_CHANGES_PER_FRAME_MAX) {
-        cx.send(to, lane, Message::Notices(changes.to_vec()));
+        cx.send(to, lane, Message::AccessChanges(changes.to_vec()));
     }
 }

@@ -50,7 +50,7 @@ impl Leaves {
     pub(crate) fn announce(&self, cx: &mut Context, peer: NodeId) {
         let message = match &self.own {
             None => return,
-            Some(Attempt { leave: Some(leave), .. }) => Message::Notices(vec![leave.clone()]),
+            Some(Attempt { leave: Some(leave), .. }) => Message::AccessChanges(vec![leave.clone()]),
             Some(Attempt { nonce, .. }) => Message::Leaving { nonce: *nonce },
         };
         cx.send(peer, Lane::Bulk, message);

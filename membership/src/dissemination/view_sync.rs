@@ -88,7 +88,7 @@ impl ViewSync {
         let hello = Hello {
             record: view.own_record().clone(),
             digest: view.digest(),
-            roll: view.access().digest(),
+            access_list: view.access().digest(),
             newcomer: view.is_partial() || view.online_peers().next().is_none(),
         };
         cx.send(to, Lane::Bulk, Message::Hello(hello));
@@ -262,7 +262,7 @@ impl ViewSync {
 
 fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
     let bits = view.part_bits();
-    let summary = Summary { bits, parts: view.part_digests(bits), roll: view.access().digest() };
+    let summary = Summary { bits, parts: view.part_digests(bits), access_list: view.access().digest() };
     cx.send(to, Lane::Bulk, Message::Summary(summary));
 }
 

@@ -29,7 +29,7 @@ fn grant(by: &Identity, of: usize, role: Role) -> Grant {
 }
 
 fn evict(network: &mut Network, of: usize) {
-    network.handle(0, Input::Notices(vec![eviction(&founder(), of)]));
+    network.handle(0, Input::AccessChanges(vec![eviction(&founder(), of)]));
 }
 
 fn evictions(network: &Network, of: usize) -> usize {
@@ -80,7 +80,7 @@ fn an_offline_member_learns_of_an_eviction_at_its_first_contact() {
     network.run(s(2));
     network.cut.clear();
     let removed = network.id(4);
-    network.wait_for(s(60), |network| network.membership(3).roll().eviction(&removed).is_some());
+    network.wait_for(s(60), |network| network.membership(3).access_list().eviction(&removed).is_some());
     assert!(!network.membership(3).is_connected(&removed) && network.state(3, 4).is_none());
 }
 
@@ -108,7 +108,7 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
     assert!(network.is_complete());
 
     let kept = Arc::new(AccessChange::Grant(grant(&founder(), 3, Role::Member)));
-    network.handle(0, Input::Notices(vec![kept, eviction(&founder(), 1)]));
+    network.handle(0, Input::AccessChanges(vec![kept, eviction(&founder(), 1)]));
     network.run(s(5));
     assert_eq!([1, 3, 4].map(|n| network.state(2, n)), [None, Some(State::Alive), None]);
     let id = network.id(0);
@@ -129,7 +129,7 @@ fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
     assert!(network.is_complete());
     // A refusal at admission contains only the eviction.
     let by_root = Removal::by_root(&root(), network.id(0), identity(0, 1).name, NOW);
-    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Removal(by_root))]));
+    network.handle(0, Input::AccessChanges(vec![Arc::new(AccessChange::Removal(by_root))]));
     assert_eq!([0, 1, 2].map(|n| evictions(&network, n)), [1, 0, 0]);
 }
 
@@ -142,12 +142,12 @@ fn a_forged_eviction_is_refused() {
     );
     let elsewhere = Removal::by_root(&keypair(9), network.id(2), identity(2, 1).name, NOW);
     let from = network.id(1);
-    let message = Message::Notices(vec![Arc::new(AccessChange::Removal(elsewhere))]);
+    let message = Message::AccessChanges(vec![Arc::new(AccessChange::Removal(elsewhere))]);
     network.handle(0, Input::Message { from, message });
     assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
     assert_eq!(network.state(0, 2), Some(State::Alive));
     let by_root = Removal::by_root(&root(), network.id(2), identity(2, 1).name, NOW);
-    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Removal(by_root))]));
+    network.handle(0, Input::AccessChanges(vec![Arc::new(AccessChange::Removal(by_root))]));
     network.run(ms(500));
     assert_eq!(network.state(1, 2), None, "the root evicts");
 }
@@ -176,7 +176,7 @@ fn an_expired_guest_is_removed_until_its_grant_is_extended() {
     set_wall_clock(&mut network, 4_000);
     assert!(network.is_complete(), "a clock that is set right admits it again");
     set_wall_clock(&mut network, 5_000);
-    network.handle(0, Input::Notices(vec![Arc::new(AccessChange::Grant(until(60_000)))]));
+    network.handle(0, Input::AccessChanges(vec![Arc::new(AccessChange::Grant(until(60_000)))]));
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());
 }

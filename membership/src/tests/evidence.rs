@@ -22,7 +22,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
         };
         let down = accused(State::Down).unwrap_or_else(|| panic!("{n}: {all:?}"));
         assert!(accused(State::Suspect).is_some_and(|suspect| suspect < down), "{n}: {all:?}");
-        // A member that reached the verdict itself has asked three verifiers and received their NACKs.
+        // A member that reached the verdict itself has asked three indirect probers and received their NACKs.
         if matches!(all[down], Evidence::Accused { by, .. } if *by == me) {
             declared_down += 1;
             let nacks = |e: &&&Evidence| {

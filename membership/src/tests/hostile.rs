@@ -193,8 +193,8 @@ fn message_weight_bounds_the_encoded_size() {
         Message::PingReqReply(PingReqReply { subject: id, nonce, result: ProbeResult::Refused }),
         Message::Updates(updates),
         Message::Want(vec![id; 300]),
-        Message::Hello(Hello { record, digest, roll: digest, newcomer: true }),
-        Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], roll: digest }),
+        Message::Hello(Hello { record, digest, access_list: digest, newcomer: true }),
+        Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], access_list: digest }),
         Message::Parts(Parts {
             bits: 10,
             parts: vec![1_000; 300],
@@ -303,17 +303,17 @@ fn any_message() -> impl Strategy<Value = Message> {
         (any_update(), digest(), any::<bool>()).prop_filter_map("a record", |(update, digest, newcomer)| {
             match update {
                 Update::Record(record) => {
-                    Some(Message::Hello(Hello { record, digest, roll: digest, newcomer }))
+                    Some(Message::Hello(Hello { record, digest, access_list: digest, newcomer }))
                 }
                 _ => None,
             }
         }),
         (any::<u8>(), prop::collection::vec(any::<u64>(), 0..9))
-            .prop_map(|(bits, parts)| Message::Summary(Summary { bits, parts, roll: Digest::EMPTY })),
+            .prop_map(|(bits, parts)| Message::Summary(Summary { bits, parts, access_list: Digest::EMPTY })),
         (0u8..4).prop_map(|bits| Message::Summary(Summary {
             bits,
             parts: vec![1; 1 << bits],
-            roll: Digest::EMPTY
+            access_list: Digest::EMPTY
         })),
         (
             0u8..20,

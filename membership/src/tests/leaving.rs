@@ -9,8 +9,8 @@ const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 fn leave(network: &mut Network, n: usize) {
     network.handle(n, Input::Leaving(true));
-    let notice = network.membership(n).sign_leave(NOW);
-    network.handle(n, Input::Leave(notice));
+    let leave = network.membership(n).sign_leave(NOW);
+    network.handle(n, Input::Leave(leave));
 }
 
 fn has_left(network: &Network, n: usize) -> bool {
@@ -72,7 +72,7 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
     assert_eq!([0, 2].map(|n| network.state(1, n)), [None, Some(State::Alive)]);
 
     let eviction = Removal::by_root(&root(), network.id(0), admin.name, NOW);
-    network.handle(1, Input::Notices(vec![Arc::new(AccessChange::Removal(eviction))]));
+    network.handle(1, Input::AccessChanges(vec![Arc::new(AccessChange::Removal(eviction))]));
     assert_eq!(network.state(1, 2), None);
 }
 
@@ -81,7 +81,7 @@ fn a_member_cannot_sign_the_leave_of_another() {
     let mut network = Network::converged(Profile::Lan, 4, 3, s(5));
     let victim = identity(2, 1);
     let forged = Removal::leave(&keypair(1), victim.grant, victim.name, NOW);
-    let message = Message::Notices(vec![Arc::new(AccessChange::Removal(forged))]);
+    let message = Message::AccessChanges(vec![Arc::new(AccessChange::Removal(forged))]);
     network.handle(0, Input::Message { from: network.id(1), message });
     assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
     network.run(s(1));

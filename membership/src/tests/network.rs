@@ -434,9 +434,9 @@ impl Network {
         let acceptor = self.membership(listener);
         if acceptor.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
             // Admission refuses the node, and shows an evicted one why.
-            let eviction = acceptor.roll().grant(&shown).err().cloned();
-            let notices = eviction.map(|eviction| Arc::new(AccessChange::Removal(eviction)));
-            self.handle(dialler, Input::Notices(notices.into_iter().collect()));
+            let eviction = acceptor.access_list().grant(&shown).err().cloned();
+            let access_changes = eviction.map(|eviction| Arc::new(AccessChange::Removal(eviction)));
+            self.handle(dialler, Input::AccessChanges(access_changes.into_iter().collect()));
             let (peer, why) = (self.id(listener), DialFailure::Denied("evicted".into()));
             return self.handle(dialler, Input::DialFailed { peer, why });
         }

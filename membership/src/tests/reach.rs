@@ -3,7 +3,7 @@
 use crate::connect::reach::{LISTEN_TIMEOUT, QUERY_TIMEOUT};
 use crate::tests::network::{Network, World, ms, s};
 use crate::{Input, Message, Profile, ReachQuery, ReachReply, ReachReport, ReachResult, UnreachableReason};
-use chinwag_base::limits::REACH_REQUESTS_PER_PEER_MAX;
+use chinwag_base::limits::REACH_QUERIES_PER_PEER_MAX;
 use chinwag_base::{NodeId, RequestId};
 
 /// The result of a reach query by `n`.
@@ -135,17 +135,17 @@ fn packet_loss_is_not_reported_as_unreachability() {
 fn tracked_reach_queries_are_bounded_and_expire() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(20));
     network.unplug(2);
-    for request in (0..=REACH_REQUESTS_PER_PEER_MAX as u64).map(RequestId) {
+    for request in (0..=REACH_QUERIES_PER_PEER_MAX as u64).map(RequestId) {
         network.handle(0, Input::Reach { request });
     }
     let refused: Vec<_> =
         network.reach_results.iter().map(|(_, request, r)| (*request, r.is_none())).collect();
-    assert_eq!(refused, [(RequestId(REACH_REQUESTS_PER_PEER_MAX as u64), true)], "the limit is reached");
+    assert_eq!(refused, [(RequestId(REACH_QUERIES_PER_PEER_MAX as u64), true)], "the limit is reached");
     network.run(s(1));
     let tracked = |network: &Network, n: usize| network.membership(n).reach_queries().0;
     assert_eq!(
         (tracked(&network, 0), tracked(&network, 1)),
-        (REACH_REQUESTS_PER_PEER_MAX, REACH_REQUESTS_PER_PEER_MAX)
+        (REACH_QUERIES_PER_PEER_MAX, REACH_QUERIES_PER_PEER_MAX)
     );
     // Reports of unknown members, and more queries than the limit.
     let by = network.id(1);
@@ -159,7 +159,7 @@ fn tracked_reach_queries_are_bounded_and_expire() {
     }
     assert_eq!(
         tracked(&network, 0),
-        2 * REACH_REQUESTS_PER_PEER_MAX,
+        2 * REACH_QUERIES_PER_PEER_MAX,
         "two of ours, two of one member, none of a non-member"
     );
     network.run(s(10));

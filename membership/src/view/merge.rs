@@ -26,7 +26,7 @@ pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: Nod
     match update {
         Update::Record(new) => record(cx, view, from, new),
         Update::Offline(new) => offline_record(cx, view, from, new),
-        Update::Version(brief) => return bare_version(cx, view, links, from, brief),
+        Update::Version(version) => return bare_version(cx, view, links, from, version),
         Update::Claim(new) => return claim(cx, view, links, from, new),
     }
     false

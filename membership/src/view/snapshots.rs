@@ -27,7 +27,7 @@ pub struct StoredMembers {
     /// The other members, and the former ones. The access list and the wall clock decide which are which.
     pub members: Vec<StoredMember>,
     /// The changes that make up the access list.
-    pub notices: Vec<Arc<AccessChange>>,
+    pub access_changes: Vec<Arc<AccessChange>>,
     /// Whether members may be missing, because no peer has sent its view yet.
     pub is_partial: bool,
 }
@@ -66,7 +66,7 @@ impl Snapshots {
             .map(|(record, offline_for)| StoredMember { record: record.clone(), offline_for });
         let members = Arc::new(StoredMembers {
             members: members.collect(),
-            notices: view.access().list().changes().cloned().chain(leaves).collect(),
+            access_changes: view.access().list().changes().cloned().chain(leaves).collect(),
             is_partial: view.is_partial(),
         });
         self.serial += 1;

@@ -64,8 +64,8 @@ impl World {
         self.node(id).membership().records().find(|record| record.id() == id).unwrap().clone()
     }
 
-    pub(super) fn change_access(&mut self, at: NodeId, notice: AccessChange) {
-        self.input(at, Membership::Notices(vec![Arc::new(notice)]));
+    pub(super) fn change_access(&mut self, at: NodeId, change: AccessChange) {
+        self.input(at, Membership::AccessChanges(vec![Arc::new(change)]));
         self.run(S);
     }
 

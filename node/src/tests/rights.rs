@@ -80,7 +80,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
         |record: &Arc<_>| chinwag_membership::StoredMember { record: Arc::clone(record), offline_for: S };
     let members = chinwag_membership::StoredMembers {
         members: known.records().filter(|record| record.id() != absent).map(record).collect(),
-        notices: known.roll().changes().cloned().collect(),
+        access_changes: known.access_list().changes().cloned().collect(),
         is_partial: false,
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });

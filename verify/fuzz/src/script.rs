@@ -325,7 +325,10 @@ impl World {
         let record = samples::record(n, generation.into(), incarnation.into(), state).into();
         let (lane, message) = if how & 2 == 0 {
             let digest = samples::digest(how);
-            (Lane::Bulk, Message::Hello(Hello { record, digest, roll: digest, newcomer: how & 4 == 0 }))
+            (
+                Lane::Bulk,
+                Message::Hello(Hello { record, digest, access_list: digest, newcomer: how & 4 == 0 }),
+            )
         } else {
             (Lane::Gossip, Message::Updates(vec![Update::Record(record)]))
         };

@@ -38,7 +38,7 @@ pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static
             Membership::Parts(_) => "parts",
             Membership::ReachQuery(_) => "reach-query",
             Membership::ReachReply(_) => "reach-reply",
-            Membership::Notices(_) => "notices",
+            Membership::AccessChanges(_) => "access-changes",
             Membership::ViewEnd => "view-end",
             Membership::Leaving { .. } => "leaving",
             Membership::LeavingAck { .. } => "leaving-ack",
@@ -107,9 +107,10 @@ fn of_frame(world: &World, frame: &Frame) -> String {
             Membership::Leaving { .. } => "leaving".to_owned(),
             Membership::LeavingAck { is_leaving, .. } => format!("leaving too: {is_leaving}"),
             Membership::ReachQuery(call) => format!("reach query of {}", name(world, &call.origin)),
-            Membership::Notices(notices) => {
-                let about: Vec<String> = notices.iter().map(|notice| name(world, &notice.node())).collect();
-                format!("notices about {}", about.join(", "))
+            Membership::AccessChanges(access_changes) => {
+                let about: Vec<String> =
+                    access_changes.iter().map(|notice| name(world, &notice.node())).collect();
+                format!("access changes about {}", about.join(", "))
             }
             Membership::ReachReply(answer) => format!("reach reply of {}", name(world, &answer.report.by)),
         },

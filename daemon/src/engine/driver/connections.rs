@@ -110,7 +110,7 @@ impl Connections {
                 let mut inputs = Vec::new();
                 if let DialFailure::Evicted(eviction) = &why {
                     let eviction = AccessChange::Removal((**eviction).clone());
-                    inputs.push(Membership::Notices(vec![Arc::new(eviction)]).into());
+                    inputs.push(Membership::AccessChanges(vec![Arc::new(eviction)]).into());
                 }
                 inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
                 return inputs;

@@ -433,16 +433,16 @@ impl Driver {
                     None => return Some(Membership::Stored { serial }.into()),
                 }
             }
-            Output::AccessChanged(notices) => {
-                let roll = self.node.membership().roll();
+            Output::AccessChanged(access_changes) => {
+                let access_list = self.node.membership().access_list();
                 let evicts = |change: &Arc<AccessChange>| {
                     matches!(**change, AccessChange::Removal(_))
                         && !change.is_leave()
-                        && roll.eviction(&change.node()).is_some()
+                        && access_list.eviction(&change.node()).is_some()
                 };
                 // The evicted node may have an invite.
-                let ends_invites = notices.iter().any(evicts);
-                self.authorizer.update(roll.clone());
+                let ends_invites = access_changes.iter().any(evicts);
+                self.authorizer.update(access_list.clone());
                 if ends_invites {
                     self.disks.state().end_invites();
                     self.connections.renew_invite_file();

@@ -65,7 +65,7 @@ impl Reporter {
         }
         let former = membership.former_records().map(|record| (record.id(), &record.statement().name));
         for (id, name) in
-            membership.roll().removals().map(|removal| (removal.node(), removal.name())).chain(former)
+            membership.access_list().removals().map(|removal| (removal.node(), removal.name())).chain(former)
         {
             if !membership.is_member(&id) {
                 self.names.insert(id, name);

@@ -595,7 +595,7 @@ struct ForgetsEvictions(BTreeSet<Host>);
 
 impl Saboteur for ForgetsEvictions {
     fn start(&mut self, host: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
-        if !std::mem::take(&mut recovered.members.notices).is_empty() {
+        if !std::mem::take(&mut recovered.members.access_changes).is_empty() {
             self.0.insert(host);
         }
     }
@@ -603,7 +603,7 @@ impl Saboteur for ForgetsEvictions {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         let Input::Frame { lane, bytes, .. } = &input else { return Some(input) };
         let is_ignored = self.0.contains(&host)
-            && matches!(wire::decode(*lane, bytes), Ok(Frame::Membership(Message::Notices(_))));
+            && matches!(wire::decode(*lane, bytes), Ok(Frame::Membership(Message::AccessChanges(_))));
         (!is_ignored).then_some(input)
     }
 }

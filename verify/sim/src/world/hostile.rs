@@ -57,7 +57,7 @@ impl Saboteur for Hostiles {
             match wire::decode(*lane, bytes) {
                 Ok(Frame::Gossip(message)) => hostile.listen(&message),
                 // It ignores evictions, and keeps dialling after its own.
-                Ok(Frame::Membership(chinwag_membership::Message::Notices(_))) => return None,
+                Ok(Frame::Membership(chinwag_membership::Message::AccessChanges(_))) => return None,
                 _ => {}
             }
         }

@@ -127,7 +127,7 @@ impl World {
         let eviction = eviction.expect("an eviction, because the founder is an admin");
         self.give(
             FOUNDER,
-            chinwag_membership::Input::Notices(vec![Arc::new(AccessChange::Removal(eviction))]),
+            chinwag_membership::Input::AccessChanges(vec![Arc::new(AccessChange::Removal(eviction))]),
         );
     }
 
@@ -138,26 +138,26 @@ impl World {
         // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
         let first = until.map(|_| self.machines[host.index()].grant.clone());
         let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
-        let notices = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
-        self.give(FOUNDER, chinwag_membership::Input::Notices(notices));
+        let access_changes = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
+        self.give(FOUNDER, chinwag_membership::Input::AccessChanges(access_changes));
     }
 
     /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
     pub(super) fn refuses(&self, host: Host, peer: Host) -> bool {
         let (grant, wall) = (&self.machines[peer.index()].grant, self.machines[host.index()].wall(self.now));
-        self.node(host).is_some_and(|node| node.membership().roll().rights(grant, wall).is_err())
+        self.node(host).is_some_and(|node| node.membership().access_list().rights(grant, wall).is_err())
     }
 
     /// Whether the roll of the process on `host` has a removal of `peer`.
     pub(super) fn knows_removal(&self, host: Host, peer: Host) -> bool {
         let grant = &self.machines[peer.index()].grant;
-        self.node(host).is_some_and(|node| !node.membership().roll().admits(grant))
+        self.node(host).is_some_and(|node| !node.membership().access_list().admits(grant))
     }
 
     /// Reports the evictions in a host's roll, and closes its connections to these nodes.
-    pub(super) fn follow_roll(&mut self, host: Host, roll: &AccessList) {
+    pub(super) fn follow_access_list(&mut self, host: Host, access_list: &AccessList) {
         for about in self.hosts() {
-            if !roll.admits(&self.machines[about.index()].grant) {
+            if !access_list.admits(&self.machines[about.index()].grant) {
                 self.observe(Fact::Evicted { host, about });
                 self.close(host, self.id_of(about));
             }

@@ -624,7 +624,7 @@ impl World {
                 let at = self.now + self.fsync(host);
                 self.queue.put(at, Happening::MembersStored { host, life, serial });
             }
-            Output::AccessChanged(_) => self.follow_roll(host, node.membership().roll()),
+            Output::AccessChanged(_) => self.follow_access_list(host, node.membership().access_list()),
             Output::Reply { request, reply } => self.answered(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
             Output::ShutdownReady => {
