@@ -10,7 +10,7 @@
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
 use chinwag_base::Key;
-use chinwag_daemon::config::{JoinBy, Listen};
+use chinwag_daemon::config::{InviteSource, Listen};
 use chinwag_daemon::{Config, Daemon, Op, Read, Wait};
 use std::error::Error;
 use std::time::Duration;
@@ -24,14 +24,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // The first member creates the overlay in its data directory, before its daemon starts.
     let ada = Config { listen: vec![here], ..Config::new(dir.path().join("ada"), "ada".parse()?) };
-    chinwag_daemon::found(&ada.data, "demo".parse()?, true)?;
+    chinwag_daemon::init_overlay(&ada.data, "demo".parse()?, true)?;
     let ada = Daemon::start(ada).await?;
 
     // The second member joins with an invite, like any other.
     let invite = ada.invite(1, Duration::from_secs(60)).await?;
     let bob = Config {
         listen: vec![here],
-        join: Some(JoinBy::Invite(invite)),
+        join: Some(InviteSource::Invite(invite)),
         ..Config::new(dir.path().join("bob"), "bob".parse()?)
     };
     let bob = Daemon::start(bob).await?;

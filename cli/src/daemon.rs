@@ -21,8 +21,8 @@ pub(crate) fn init_overlay(
     keeps_root: bool,
 ) -> Result<InitReply, Failure> {
     let data = data.map_or_else(default_dir, |dir| Ok(dir.to_owned()))?;
-    let (credentials, id, root) = chinwag_daemon::found(&data, overlay, keeps_root)?;
-    let name = chinwag_daemon::name_at(&data, name)?;
+    let (credentials, id, root) = chinwag_daemon::init_overlay(&data, overlay, keeps_root)?;
+    let name = chinwag_daemon::resolve_name(&data, name)?;
     let overlay = Overlay { id: credentials.overlay(), name: credentials.name };
     Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
 }

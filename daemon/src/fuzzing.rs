@@ -72,7 +72,7 @@ pub fn credentials_text(credentials: &Credentials) -> String {
 
 /// Parses `config.toml`, and returns the error that the user would see.
 pub fn config(text: &str) -> Result<(), Failure> {
-    crate::config::File::parse(text, Path::new("config.toml")).map(|_| ())
+    crate::config::file::parse(text, Path::new("config.toml")).map(|_| ())
 }
 
 /// Whether `text` is a valid log filter.

@@ -46,5 +46,5 @@ pub use events::log;
 pub use handle::{Daemon, Handle};
 pub use net::transport;
 pub use ops::snapshots;
-pub use process::{command, failure_in_log, found, log_file, main, name_at, run};
+pub use process::{command, failure_in_log, init_overlay, log_file, main, resolve_name, run};
 pub use store::data_dir;

@@ -1,7 +1,7 @@
 //! Helpers of the examples: members inside this program, and clients for their sockets.
 
 use chinwag_api::Client;
-use chinwag_daemon::config::JoinBy;
+use chinwag_daemon::config::InviteSource;
 use chinwag_daemon::{Config, Daemon, Failure, Handle};
 use std::path::Path;
 use std::time::Duration;
@@ -12,11 +12,13 @@ pub(crate) async fn start(dir: &Path, name: &str, inviter: Option<&Handle>) -> R
     let data = dir.join(name);
     let is_new = !data.join("overlay.toml").exists();
     let join = match inviter {
-        Some(inviter) if is_new => Some(JoinBy::Invite(inviter.invite(1, Duration::from_secs(60)).await?)),
+        Some(inviter) if is_new => {
+            Some(InviteSource::Invite(inviter.invite(1, Duration::from_secs(60)).await?))
+        }
         _ => None,
     };
     if is_new && join.is_none() {
-        chinwag_daemon::found(
+        chinwag_daemon::init_overlay(
             &data,
             "demo".parse().expect("a name of an overlay, because it is one plain word"),
             true,

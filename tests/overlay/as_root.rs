@@ -59,7 +59,7 @@ async fn a_containers_first_process_reaps_orphans_and_passes_signals_on() {
     std::fs::File::create(&invite).unwrap().write_all((alpha.invite().await + "\n").as_bytes()).unwrap();
     // Each command leaves an orphan, which ends after it.
     let command = format!("(sleep 0.1; echo >> {}) & exit 0", told.display());
-    let flags = ["--join", &format!("@{}", invite.display()), "--on-member", &command, "--tag", "role=db"];
+    let flags = ["--join", &format!("@{}", invite.display()), "--on-member", &command, "--tags", "role=db"];
     let mut first = first_process(&ground, &flags);
     eventually("the orphans of two commands have ended", async || {
         let orphans = std::fs::read_to_string(&told).unwrap_or_default().len();

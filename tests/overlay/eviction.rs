@@ -2,7 +2,7 @@
 
 use crate::support::{Ground, agree, del, eventually, register, set, so};
 use chinwag_api::{EvictRequest, JoinRequest, Kind};
-use chinwag_daemon::config::{JoinBy, parse_invite};
+use chinwag_daemon::config::{InviteSource, parse_invite};
 use chinwag_daemon::{Config, Op, Wait};
 use std::fs;
 use std::time::Duration;
@@ -263,7 +263,7 @@ async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
     let [alpha] = ground.overlay(["alpha"]).await;
     let config = Config {
         listen: vec!["127.0.0.1:0".parse().unwrap()],
-        join: Some(JoinBy::Invite(parse_invite(&alpha.invite().await).unwrap())),
+        join: Some(InviteSource::Invite(parse_invite(&alpha.invite().await).unwrap())),
         ..Config::new(ground.data("beta"), "beta".parse().unwrap())
     };
     let beta = chinwag_daemon::Daemon::start(config).await.unwrap();

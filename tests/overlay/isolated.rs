@@ -8,7 +8,7 @@ use chinwag_api::CheckStatus;
 async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so() {
     let Some(lan) = Lan::new(3) else { return };
     let grounds = [Ground::new(), Ground::new(), Ground::new()];
-    let flags = ["--no-mdns", "--profile", "fast"];
+    let flags = ["--mdns=off", "--profile", "fast"];
     // Docker's bridge is on both: it leads nowhere.
     for (n, machine) in lan.machines.iter().enumerate() {
         lan.address(n, &format!("192.168.50.{}/24", n + 1));

@@ -72,9 +72,9 @@ impl Lan {
 /// Two members, each with a ground of its own so that they cannot meet through the runtime directory, that have met once.
 async fn acquainted(lan: &Lan, grounds: [&Ground; 2]) -> [Daemon; 2] {
     grounds[0].found("alpha", "home").await;
-    let alpha = grounds[0].start_under(&lan.program(0), "alpha", &["--no-mdns"], &[]).await;
+    let alpha = grounds[0].start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let token = alpha.invite().await;
-    let beta = grounds[1].start_under(&lan.program(1), "beta", &["--no-mdns"], &["--join", &token]).await;
+    let beta = grounds[1].start_under(&lan.program(1), "beta", &["--mdns=off"], &["--join", &token]).await;
     agree(&[&alpha, &beta]).await;
     assert!(alpha.told("lan.opened").is_empty(), "it was told not to look");
     [alpha, beta]
@@ -108,7 +108,7 @@ async fn members_that_have_moved_find_each_other_and_leave_strangers_alone() {
     // Both have moved, and what each remembers of the other leads nowhere. Without multicast it stays so.
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
-    let mut alpha = here.start_under(&lan.program(0), "alpha", &["--no-mdns"], &[]).await;
+    let mut alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let mut beta = there.start_under(&lan.program(1), "beta", &["--mdns", "off"], &[]).await;
     tokio::time::sleep(SILENCE).await;
     assert_eq!((alpha.status().await.members.alive, beta.status().await.members.alive), (1, 1));
@@ -163,8 +163,8 @@ async fn a_fresh_invite_shows_the_way_where_multicast_is_off() {
     beta.kill_9();
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
-    let alpha = here.start_under(&lan.program(0), "alpha", &["--no-mdns"], &[]).await;
-    let beta = there.start_under(&lan.program(1), "beta", &["--no-mdns"], &[]).await;
+    let alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
+    let beta = there.start_under(&lan.program(1), "beta", &["--mdns=off"], &[]).await;
 
     // The addresses that were tried, and what to do.
     let report = beta.client.doctor().await.unwrap();
@@ -231,7 +231,7 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
     let large = "0123456789abcdef".repeat(2_500);
     for listen in ["/ip4/0.0.0.0/tcp/7171", "/ip4/0.0.0.0/udp/7171/quic-v1"] {
         let (here, there) = (Ground::new(), Ground::new());
-        let flags = ["--no-mdns", "--listen", listen];
+        let flags = ["--mdns=off", "--listen", listen];
         here.found("alpha", "home").await;
         let alpha = here.start_under(&lan.program(0), "alpha", &flags, &[]).await;
         alpha.write(vec![set("theirs", &large)]).await.unwrap();

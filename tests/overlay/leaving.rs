@@ -68,7 +68,7 @@ async fn a_stopped_daemon_stays_a_member() {
 async fn a_restart_keeps_flags_log_and_process() {
     let ground = Ground::new();
     let beta = ground
-        .start_with("beta", &["--tag", "role=db", "--listen", "127.0.0.1:0"], &["--init", "home"])
+        .start_with("beta", &["--tags", "role=db", "--listen", "127.0.0.1:0"], &["--init", "home"])
         .await;
     let before = beta.status().await;
     let told = ground.type_in("restart").await.exits(0);
@@ -136,9 +136,11 @@ async fn up_in_the_background_is_content_with_a_daemon_that_runs() {
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
     // Nothing that was asked for is passed over in silence.
-    let told = ground.type_in("up -d --data solo --tag role=db --log debug").await.exits(0);
+    let told = ground.type_in("up -d --data solo --tags role=db --log debug").await.exits(0);
     assert!(told.out.contains(" is already running"), "{told:?}");
-    told.says("It keeps its settings. To change --tag and --log: chinwag stop, and then this command again.");
+    told.says(
+        "It keeps its settings. To change --tags and --log: chinwag stop, and then this command again.",
+    );
     let told = ground.type_in("up -d --data solo --init home").await.exits(4);
     told.says("it does not belong to home yet").says("try: chinwag init home");
     ground.type_in("init home").await.exits(0);

@@ -185,7 +185,7 @@ async fn tags_are_seen_by_all_and_change_with_hup() {
     std::fs::create_dir(ground.data("alpha")).unwrap();
     std::fs::write(&file, "[tags]\nrole = \"web\"\n").unwrap();
     let any = ["--listen", "127.0.0.1:0"];
-    let founds = ["--init", "home", "--invite-to", invite.to_str().unwrap(), "--tag", "zone=a"];
+    let founds = ["--init", "home", "--invite-to", invite.to_str().unwrap(), "--tags", "zone=a"];
     let alpha = Service::start(&ground, "alpha", &[&any[..], &founds].concat(), &[]);
     let from = format!("@{}", invite.display());
     let beta = Service::start(&ground, "beta", &[&any[..], &["--join", &from]].concat(), &[]);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
-const UP: &str = "up -d --listen 127.0.0.1:0 --no-mdns";
+const UP: &str = "up -d --listen 127.0.0.1:0 --mdns off";
 
 /// Kills the daemon that runs on this data directory when the test ends.
 struct Detached(PathBuf);

@@ -205,7 +205,7 @@ mod tests {
     fn up_takes_its_own_name_flag() {
         let cli = parse("chinwag up --name ada --data /tmp/x --detach").unwrap();
         let Command::Up(up) = cli.command else { panic!("{:?}", cli.command) };
-        assert_eq!(up.daemon.name.unwrap().as_str(), "ada");
+        assert_eq!(up.daemon.settings.name().unwrap().as_str(), "ada");
         assert!(up.daemon.detach);
         assert!(parse("chinwag -n bob up --name ada").is_ok());
     }

@@ -38,17 +38,16 @@ pub(super) fn up(context: &Context, status: &Status) -> String {
         command += &format!(" --data {}", quoted(status.data.as_os_str()));
     }
     let line = chinwag_os::process::command_line(status.pid);
-    let mut words = line.iter().map(|word| word.as_os_str());
-    while let Some(word) = words.next() {
-        let text = word.to_string_lossy();
-        let (name, value) = text.split_once('=').map_or((&*text, None), |(name, value)| (name, Some(value)));
-        let is_switch = ["--no-mdns", "--no-relay", "--no-port-mapping"].contains(&name);
-        if !["--listen", "--open", "--mdns", "--announce", "--meet"].contains(&name) && !is_switch {
-            continue;
+    let mut is_network_flag = false;
+    for word in &line {
+        // A word that is not a flag is the value of the previous flag.
+        if let Some(flag) = word.to_str().and_then(|word| word.strip_prefix('-')) {
+            let name = flag.trim_start_matches('-').split('=').next().unwrap_or_default();
+            is_network_flag =
+                ["listen", "open", "announce", "mdns", "relay", "port-mapping", "meet"].contains(&name);
         }
-        command += &format!(" {}", quoted(word));
-        if value.is_none() && !is_switch {
-            command += &format!(" {}", quoted(words.next().unwrap_or_default()));
+        if is_network_flag {
+            command += &format!(" {}", quoted(word));
         }
     }
     context.out.localize_hint(&command)

@@ -19,13 +19,14 @@ pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
 /// Log lines that wait to be printed; further ones wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
 /// Settings of the user's own daemon that the daemons of a lab must not use.
-const NOT_INHERITED: [&str; 9] = [
+const NOT_INHERITED: [&str; 10] = [
     "CHINWAG_NAME",
     "CHINWAG_DATA",
     "CHINWAG_CONFIG",
     "CHINWAG_JOIN",
     "CHINWAG_INIT",
     "CHINWAG_INVITE_TO",
+    "CHINWAG_LISTEN",
     "CHINWAG_OPEN",
     "CHINWAG_TAGS",
     "CHINWAG_ON_MEMBER",

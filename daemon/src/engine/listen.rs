@@ -78,13 +78,13 @@ pub(super) async fn start_transport(
 /// The addresses to bind for one `--listen`: TCP and QUIC on the same port, or one of them.
 pub(super) fn transports(listen: Listen) -> Vec<Address> {
     match listen {
-        Listen::Both(mut socket) => {
+        Listen::Socket(mut socket) => {
             if socket.port() == 0 {
                 socket.set_port(transport::free_port(socket.ip()).unwrap_or(0));
             }
             vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
         }
-        Listen::One(address) => vec![address],
+        Listen::Multiaddr(address) => vec![address],
         Listen::Port(port) => all_interfaces(port),
     }
 }
@@ -92,7 +92,7 @@ pub(super) fn transports(listen: Listen) -> Vec<Address> {
 /// TCP and QUIC on all interfaces, on one port. Port 0 selects a free one.
 fn all_interfaces(port: u16) -> Vec<Address> {
     let port = if port == 0 { transport::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
-    let both = |ip: IpAddr| transports(Listen::Both(SocketAddr::new(ip, port)));
+    let both = |ip: IpAddr| transports(Listen::Socket(SocketAddr::new(ip, port)));
     let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
     if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
         addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));

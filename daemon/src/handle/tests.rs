@@ -3,7 +3,7 @@
 mod panics;
 
 use super::*;
-use crate::config::JoinBy;
+use crate::config::InviteSource;
 use chinwag_api::{DhtOp, Index, paths};
 use chinwag_base::Role;
 use chinwag_base::limits::{RECORD_BYTES_MAX, TTL_MS_MAX};
@@ -21,7 +21,7 @@ async fn start(dir: &TempDir, name: &str, invite: Option<Invite>) -> Handle {
     let config = Config {
         listen: vec!["127.0.0.1:0".parse().unwrap()],
         init: invite.is_none().then(|| "home".parse().unwrap()),
-        join: invite.map(JoinBy::Invite),
+        join: invite.map(InviteSource::Invite),
         runtime_dir: Some(dir.path().join("run")),
         mdns: false,
         port_mapping: false,

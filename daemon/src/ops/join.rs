@@ -7,7 +7,7 @@ pub(crate) use redeem::format_sockets;
 
 use super::overlay;
 use super::status::NodeStats;
-use crate::config::{JoinBy, parse_invite};
+use crate::config::{InviteSource, parse_invite};
 use crate::engine::{ExistingStore, State};
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::Redeemed;
@@ -151,20 +151,20 @@ impl Join<'_> {
 /// isn't checked here, because it may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
-    join: &JoinBy,
+    join: &InviteSource,
     events: &EventSink,
 ) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
     if let Some(credentials) = data_dir.credentials()? {
         return match join {
-            JoinBy::Invite(invite) if !invite.is_to(credentials.overlay()) => {
+            InviteSource::Invite(invite) if !invite.is_to(credentials.overlay()) => {
                 Err(wrong_overlay(data_dir, &credentials, invite))
             }
             _ => Ok(None),
         };
     }
     let invite = match join {
-        JoinBy::Invite(invite) => invite.clone(),
-        JoinBy::File(path) => wait_for_invite(path, events).await?,
+        InviteSource::Invite(invite) => invite.clone(),
+        InviteSource::File(path) => wait_for_invite(path, events).await?,
     };
     let keys = crate::store::state::live_keys(&data_dir.store_path())?;
     if keys > 0 {

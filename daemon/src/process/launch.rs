@@ -3,9 +3,10 @@
 //! A daemon outlives the shell that started it, so the command must not depend on that shell. Its paths are absolute, and an
 //! invite is in its environment: all users of a machine can read a command line, but not an environment.
 
+use super::os_failure;
 use crate::config::DaemonArgs;
 use crate::store::data_dir;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::Failure;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -14,11 +15,11 @@ use std::process::Command;
 
 /// The variable of `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
-/// The flags whose values are replaced.
+/// The flags that [`Launch`] rewrites.
 const REPLACED: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
 
-/// See the module's documentation.
-pub(crate) struct Launch {
+/// The program, arguments and invite with which to run this daemon again.
+pub(super) struct Launch {
     program: PathBuf,
     args: Vec<OsString>,
     data: PathBuf,
@@ -26,25 +27,23 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// The command of this process, whose parsed flags are `flags`. Call it at the start: later the working directory may be
-    /// gone, and the program replaced.
+    /// The command of this process, whose parsed flags are `flags`. Call it early: the working directory may be deleted
+    /// later, and the program replaced.
     ///
     /// # Errors
-    /// If the program is not found, or a path is relative and the working directory is gone.
-    pub(crate) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
+    /// If the program is not found, or a path is relative and the working directory was deleted.
+    pub(super) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
         let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
-        Launch::resolve(flags, &data).map_err(|e| {
-            Failure::new(Kind::Permission, "cannot find this program or the working directory")
-                .because(e.to_string())
-        })
+        Launch::resolve(flags, &data).map_err(os_failure("cannot find this program or the working directory"))
     }
 
     fn resolve(flags: &DaemonArgs, data: &Path) -> io::Result<Self> {
-        // A link to the data may point elsewhere later, and the daemon must stay the same member.
+        // A symbolic link may be retargeted later, and the daemon must restart as the same member.
         let data = data.canonicalize().or_else(|_| absolute(data))?;
         let mut args = without_replaced(env::args_os().skip(1));
         args.extend(["--data".into(), data.clone().into()]);
-        for (flag, path) in [("--config", &flags.config), ("--invite-to", &flags.invite_to)] {
+        for (flag, path) in [("--config", flags.config.as_ref()), ("--invite-to", flags.settings.invite_to())]
+        {
             if let Some(path) = path {
                 args.extend([flag.into(), absolute(path)?.into()]);
             }
@@ -57,14 +56,14 @@ impl Launch {
     }
 
     /// The command that replaces this process.
-    pub(crate) fn command(&self) -> Command {
+    pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.args).envs(self.join.iter().map(|join| (JOIN_ENV, join)));
         command
     }
 
     /// The command for the background. It runs in the data directory, so it keeps no other disk busy.
-    pub(crate) fn detached(&self) -> Command {
+    pub(super) fn detached(&self) -> Command {
         let mut command = self.command();
         chinwag_os::process::detach(command.current_dir(&self.data));
         command
@@ -72,27 +71,27 @@ impl Launch {
 }
 
 /// Whether the command line of this process contains an invite.
-pub(crate) fn shows_invite(flags: &DaemonArgs) -> bool {
+pub(super) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
     let is_invite = flags.join.as_ref().is_some_and(|join| !join.starts_with('@'));
-    is_invite && env::args_os().any(|arg| flag_of(&arg) == b"--join")
+    is_invite && env::args_os().any(|arg| flag_name(&arg) == b"--join")
 }
 
 /// The path by which this program was called. [`env::current_exe`] follows links, and so names the old version after an upgrade
 /// that changes a link, as Homebrew and Nix do.
 fn program() -> io::Result<PathBuf> {
     let running = env::current_exe()?;
-    let called = PathBuf::from(env::args_os().next().unwrap_or_default());
-    let candidates: Vec<PathBuf> = if called.components().count() > 1 {
-        vec![called]
+    let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
+    let candidates: Vec<PathBuf> = if argv0.components().count() > 1 {
+        vec![argv0]
     } else {
-        env::split_paths(&env::var_os("PATH").unwrap_or_default()).map(|dir| dir.join(&called)).collect()
+        env::split_paths(&env::var_os("PATH").unwrap_or_default()).map(|dir| dir.join(&argv0)).collect()
     };
     let is_running = |path: &PathBuf| path.canonicalize().is_ok_and(|path| path == running);
     Ok(candidates.into_iter().filter_map(|path| absolute(path).ok()).find(is_running).unwrap_or(running))
 }
 
 /// An argument up to its first `=`.
-fn flag_of(arg: &OsStr) -> &[u8] {
+fn flag_name(arg: &OsStr) -> &[u8] {
     arg.as_encoded_bytes().split(|byte| *byte == b'=').next().unwrap_or_default()
 }
 
@@ -103,7 +102,7 @@ fn without_replaced(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     while let Some(arg) = args.next() {
         if REPLACED.iter().any(|flag| arg == *flag) {
             args.next();
-        } else if arg != "--" && !REPLACED.iter().any(|flag| flag_of(&arg) == flag.as_bytes()) {
+        } else if arg != "--" && !REPLACED.iter().any(|flag| flag_name(&arg) == flag.as_bytes()) {
             kept.push(arg);
         }
     }
@@ -116,10 +115,10 @@ mod tests {
     use clap::{Args as _, ValueHint};
 
     #[test]
-    fn flags_are_removed_in_both_spellings() {
-        let line = "up --data d --join=cw2-x --tag a=b --on-member=--data --config=a=b -d --";
+    fn replaced_flags_are_removed_with_and_without_an_equals_sign() {
+        let line = "up --data d --join=cw2-x --tags a=b --on-member=--data --config=a=b -d --";
         let kept = without_replaced(line.split(' ').map(OsString::from));
-        assert_eq!(kept, ["up", "--tag", "a=b", "--on-member=--data", "-d"]);
+        assert_eq!(kept, ["up", "--tags", "a=b", "--on-member=--data", "-d"]);
     }
 
     #[test]

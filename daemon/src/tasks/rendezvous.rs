@@ -4,7 +4,7 @@
 //! item, at growing intervals. No member can forward a hole-punch request then, so both dial when Unix time is a
 //! multiple of [`DIAL_INTERVAL_MS`].
 
-use crate::config::Meet;
+use crate::config::RendezvousDht;
 use crate::engine::{Command, Engine, State};
 use crate::events::{EventSink, LogEvent};
 use crate::net::nat::rendezvous::{DAY_MS, ItemKeys};
@@ -55,7 +55,7 @@ impl Search {
 }
 
 /// Runs the search on each engine of the daemon in turn.
-pub(super) async fn run(state: Arc<State>, target: Meet) {
+pub(super) async fn run(state: Arc<State>, target: RendezvousDht) {
     while let Ok(engine) = state.engine().await {
         tokio::select! {
             _ = engine.stopped() => {}
@@ -66,7 +66,7 @@ pub(super) async fn run(state: Arc<State>, target: Meet) {
 }
 
 struct Rendezvous {
-    target: Meet,
+    target: RendezvousDht,
     engine: Arc<Engine>,
     events: EventSink,
 }
@@ -128,8 +128,8 @@ impl Rendezvous {
         let target = self.target.clone();
         // Blocks, because it resolves host names.
         let dht = tokio::task::spawn_blocking(move || match target {
-            Meet::Mainline => Dht::builder().port(0).build(),
-            Meet::At(nodes) => Dht::builder().port(0).bootstrap(&nodes).build(),
+            RendezvousDht::Mainline => Dht::builder().port(0).build(),
+            RendezvousDht::Bootstrap(nodes) => Dht::builder().port(0).bootstrap(&nodes).build(),
         });
         let dht = dht.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?.as_async();
         if !dht.bootstrapped().await {

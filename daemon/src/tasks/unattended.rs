@@ -4,7 +4,7 @@
 //! that file (`--join @FILE`) and keep polling it, because an invite has the inviter's current addresses. If all members
 //! restart with new addresses, they find each other only through the file.
 
-use crate::config::{Config, JoinBy, parse_invite};
+use crate::config::{Config, InviteSource, parse_invite};
 use crate::engine::Engine;
 use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind, Problems};
@@ -49,7 +49,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let why = match (&config.init, &config.join) {
         (Some(name), _) => format!("--init would found a new overlay that is also named {name}"),
-        (_, Some(JoinBy::File(path))) if !config.leave_on_terminate => {
+        (_, Some(InviteSource::File(path))) if !config.leave_on_terminate => {
             format!("--join would join again by the invite in {}", path.display())
         }
         _ => return Ok(()),
@@ -134,7 +134,7 @@ async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
 }
 
 /// Keeps dialling the inviter of `--join`, and follows changes of the invite's file. Never returns.
-pub(crate) async fn follow_invite(state: Arc<State>, join: JoinBy) {
+pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource) {
     let mut follower = Follower::new(join);
     loop {
         if let Ok(engine) = state.engine().await {
@@ -145,7 +145,7 @@ pub(crate) async fn follow_invite(state: Arc<State>, join: JoinBy) {
 }
 
 struct Follower {
-    join: JoinBy,
+    join: InviteSource,
     /// The file's content at the last read.
     text: String,
     /// The invite in `text`, if it is to our overlay.
@@ -157,7 +157,7 @@ struct Follower {
 }
 
 impl Follower {
-    fn new(join: JoinBy) -> Self {
+    fn new(join: InviteSource) -> Self {
         let (next_attempt, backoff) = (Instant::now(), POLL_INTERVAL);
         Follower { join, text: String::new(), invite: None, inviter: None, next_attempt, backoff }
     }
@@ -198,8 +198,8 @@ impl Follower {
     /// The invite's text, if it has changed. A missing or partly written file counts as unchanged.
     fn read_if_changed(&self) -> Option<String> {
         let text = match &self.join {
-            JoinBy::Invite(invite) => format!("{invite}\n"),
-            JoinBy::File(path) => text_file::read(path).ok()?,
+            InviteSource::Invite(invite) => format!("{invite}\n"),
+            InviteSource::File(path) => text_file::read(path).ok()?,
         };
         let is_complete = text.ends_with('\n') || parse_invite(&text).is_ok();
         (is_complete && text != self.text).then_some(text)
@@ -207,8 +207,8 @@ impl Follower {
 
     fn source(&self) -> String {
         match &self.join {
-            JoinBy::Invite(_) => "--join".to_owned(),
-            JoinBy::File(path) => path.display().to_string(),
+            InviteSource::Invite(_) => "--join".to_owned(),
+            InviteSource::File(path) => path.display().to_string(),
         }
     }
 }
@@ -265,7 +265,7 @@ mod tests {
         let name: OverlayName = "home".parse().unwrap();
         let plain = Config::new(dir.path(), "ada".parse().unwrap());
         let founds = Config { init: Some(name.clone()), ..plain.clone() };
-        let joins = Config { join: Some(JoinBy::File("invite".into())), ..plain.clone() };
+        let joins = Config { join: Some(InviteSource::File("invite".into())), ..plain.clone() };
         let transient = Config { leave_on_terminate: true, ..joins.clone() };
         let starts =
             || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&data_dir, config).is_ok());

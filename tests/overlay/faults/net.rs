@@ -102,7 +102,7 @@ impl Net {
             _ => format!("/ip4/{address}/udp/7171/quic-v1"),
         };
         let program = self.program(machine);
-        ground.start_under(&program, NAMES[machine], &["--listen", &listen, "--no-mdns"], once).await
+        ground.start_under(&program, NAMES[machine], &["--listen", &listen, "--mdns=off"], once).await
     }
 
     /// Starts an overlay of all machines, and waits until it has converged.

@@ -58,7 +58,7 @@ async fn each_default_log_alone_shows_a_partition_and_its_repair() {
     let mut daemons: Vec<Daemon> = Vec::new();
     for (machine, name) in NAMES.into_iter().enumerate() {
         let listen = format!("{}:7171", Net::address(machine));
-        let mut flags = vec!["--listen", &listen, "--no-mdns", "--no-port-mapping", "--log-format", "text"];
+        let mut flags = vec!["--listen", &listen, "--mdns=off", "--port-mapping=off", "--log-format", "text"];
         let invite = match daemons.first() {
             Some(ada) => Some(ada.invite().await),
             None => None,

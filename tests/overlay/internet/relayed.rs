@@ -151,8 +151,8 @@ async fn a_full_line_causes_no_suspicion() {
 #[tokio::test]
 async fn without_a_relay_the_doctor_says_what_to_do() {
     let Some(net) = Internet::new(&[Server, Hard, Hard]) else { return };
-    let ada = net.found("ada", 0, &["--no-relay"]).await;
-    let bob = net.join("bob", 1, &ada, &["--no-port-mapping"]).await;
+    let ada = net.found("ada", 0, &["--relay=off"]).await;
+    let bob = net.join("bob", 1, &ada, &["--port-mapping=off"]).await;
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     reach_says(&cyn, "the router maps no port · no connection to bob").await;
     let doctor = bob.type_in("doctor").await.out;

@@ -118,7 +118,7 @@ impl Internet {
         };
         let ground = Ground::with_lock(self.lock.clone());
         let daemon =
-            ground.start_under(&machine.program(), name, &[flags, &["--no-mdns"]].concat(), once).await;
+            ground.start_under(&machine.program(), name, &[flags, &["--mdns=off"]].concat(), once).await;
         Host { daemon, ground, machine, number }
     }
 

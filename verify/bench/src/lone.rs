@@ -97,7 +97,7 @@ impl Drop for Lone {
 fn spawn(binaries: &Binaries, data: &Path, flags: &[String], sockets: &TempDir) -> Result<Child> {
     let mut command = binaries.chinwagd();
     command.env_clear().env("HOME", sockets.path()).env(RUNTIME_DIR_ENV, sockets.path().join("run"));
-    command.args(["--name", "lone", "--init", "bench", "--listen", "127.0.0.1:0", "--no-mdns"]);
+    command.args(["--name", "lone", "--init", "bench", "--listen", "127.0.0.1:0", "--mdns=off"]);
     command.args(["--log", "error", "--stop-on-stdin-close", "--data"]).arg(data).args(flags);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     command.spawn().context("cannot start chinwagd")

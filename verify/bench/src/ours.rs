@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use chinwag_api::{Bytes, DhtCellQuery, DhtOp, DhtWrite};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Invite, Name, Value};
-use chinwag_daemon::config::{JoinBy, Listen};
+use chinwag_daemon::config::{InviteSource, Listen};
 use chinwag_daemon::{Config, Daemon, Handle};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::{IpAddr, SocketAddr};
@@ -76,7 +76,7 @@ impl Overlay {
         ensure!(nodes > hung, "a member that does not hang is needed");
         let dir = scratch::directory(store, dir)?;
         let data = |number: usize| dir.path().join(name(number));
-        chinwag_daemon::found(&data(0), "bench".parse()?, true)?;
+        chinwag_daemon::init_overlay(&data(0), "bench".parse()?, true)?;
         let first = Daemon::start(config(ip, &data(0), &name(0))?).await?;
         let mut daemons = vec![Arc::new(first)];
         let mut stopped = Vec::new();
@@ -142,7 +142,7 @@ impl Overlay {
 /// # Errors
 /// If it can't start or join.
 pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result<Handle> {
-    let config = Config { join: Some(JoinBy::Invite(invite)), ..config(ip, data, name)? };
+    let config = Config { join: Some(InviteSource::Invite(invite)), ..config(ip, data, name)? };
     Ok(Daemon::start(config).await?)
 }
 
@@ -152,7 +152,7 @@ pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result
 /// If the name is invalid.
 pub fn config(ip: IpAddr, data: &Path, name: &str) -> Result<Config> {
     let name: Name = name.parse()?;
-    let listen = Listen::One(Address::new(Transport::Tcp, SocketAddr::new(ip, 0)));
+    let listen = Listen::Multiaddr(Address::new(Transport::Tcp, SocketAddr::new(ip, 0)));
     Ok(Config { listen: vec![listen], ..Config::new(data, name) })
 }
 

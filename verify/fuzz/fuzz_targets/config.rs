@@ -6,7 +6,7 @@ use chinwag_api::{
     CellQuery, DhtBlobQuery, DhtCellQuery, DhtRecordsQuery, DhtTimeQuery, KeysQuery, WatchQuery,
 };
 use chinwag_base::limits::BATCH_OPS_MAX;
-use chinwag_daemon::config::{Listen, Open};
+use chinwag_daemon::config::Listen;
 use chinwag_daemon::fuzzing;
 use chinwag_fuzz::text;
 use libfuzzer_sys::fuzz_target;
@@ -23,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
         }
         1 => {
             let _ = text.parse::<Listen>();
-            let _ = text.parse::<Open>();
+            let _ = Listen::parse_gateway(text);
             let _ = fuzzing::log_filter(text);
         }
         2 => {

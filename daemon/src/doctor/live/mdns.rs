@@ -38,8 +38,8 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
 fn examine_interface(link: &LinkStatus) -> Finding {
     let LinkStatus { ip, sent, own, others, fault } = link;
     let route = match ip {
-        IpAddr::V4(_) => "ip route add 224.0.0.0/4 dev INTERFACE, or turn it off: --no-mdns",
-        IpAddr::V6(_) => "ip -6 route add ff00::/8 dev INTERFACE table local, or turn it off: --no-mdns",
+        IpAddr::V4(_) => "ip route add 224.0.0.0/4 dev INTERFACE, or turn it off: --mdns off",
+        IpAddr::V6(_) => "ip -6 route add ff00::/8 dev INTERFACE table local, or turn it off: --mdns off",
     };
     if let Some(why) = fault {
         return Finding::warning("multicast", format!("not possible on {ip}: {why}"), route);
@@ -49,7 +49,7 @@ fn examine_interface(link: &LinkStatus) -> Finding {
         return Finding::warning(
             "multicast",
             message,
-            "allow UDP port 5353 in this machine's packet filter, or turn it off: --no-mdns",
+            "allow UDP port 5353 in this machine's packet filter, or turn it off: --mdns off",
         );
     }
     match others {

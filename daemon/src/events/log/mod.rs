@@ -7,7 +7,7 @@ mod line;
 
 pub use line::{Style, line};
 
-use crate::config::{LogFormat, Logging};
+use crate::config::LogFormat;
 use crate::events::backlog;
 use crate::store::data_dir::DataDir;
 use chinwag_api::event::Level;
@@ -84,8 +84,8 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
 ///
 /// # Errors
 /// If the filter doesn't parse.
-pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard, Failure> {
-    let filter = parse(&logging.filter)?;
+pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) -> Result<Guard, Failure> {
+    let filter = parse(filter)?;
     let (writer, guard) = NonBlockingBuilder::default()
         .buffered_lines_limit(LINES_MAX)
         .lossy(true)
@@ -96,7 +96,7 @@ pub(crate) fn install(logging: &Logging, file: Option<PathBuf>) -> Result<Guard,
         .with_writer(writer)
         // It would report a failure on the very stream that failed, and panic.
         .log_internal_errors(false)
-        .event_format(Formatter::new(logging.format));
+        .event_format(Formatter::new(format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
     Ok(Guard { writer: guard, set_filter: Box::new(move |filter| handle.reload(filter)) })

@@ -87,7 +87,7 @@ impl Report {
     pub(crate) fn finding(&self) -> Option<Finding> {
         let Reachability { kind, message } = self.reachability()?;
         let port = self.external_addresses.quic_port(true).unwrap_or(PORT);
-        let server = "run one member on a host with a public address, without --no-relay";
+        let server = "run one member on a host with a public address, without --relay off";
         let is_open = self.external_addresses.open_address().is_some();
         let finding =
             if !self.unreachable.is_empty() || self.has_down_member && !self.has_open_member && !is_open {

@@ -13,7 +13,7 @@ use chinwag_bench::scratch::{self, Store};
 use chinwag_bench::state::material::{self, Material};
 use chinwag_bench::{cost, load, ours};
 use chinwag_crdt::Signer;
-use chinwag_daemon::config::JoinBy;
+use chinwag_daemon::config::InviteSource;
 use chinwag_daemon::transport::Network;
 use chinwag_daemon::{Config, Daemon, Handle, Wait};
 use chinwag_gossip::Message;
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
 async fn run() -> Result<ExitCode> {
     let (args, machine) = (Args::parse(), Machine::here());
     let dir = scratch::directory(args.store, args.dir.as_deref())?;
-    chinwag_daemon::found(&dir.path().join("first"), "bench".parse()?, true)?;
+    chinwag_daemon::init_overlay(&dir.path().join("first"), "bench".parse()?, true)?;
     let first = start(dir.path(), "first", None).await?;
     let figures = match args.what {
         What::Signing => signing(first, dir.path(), args.seconds).await?,
@@ -96,7 +96,7 @@ async fn run() -> Result<ExitCode> {
 async fn start(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
     // With a truncated log, a returning member would receive whole cells, which have no signatures.
-    let config = Config { join: invite.map(JoinBy::Invite), history_max: 256 << 20, ..config };
+    let config = Config { join: invite.map(InviteSource::Invite), history_max: 256 << 20, ..config };
     let runtime = Box::leak(Box::new(Builder::new_multi_thread().worker_threads(2).enable_all().build()?));
     Ok(runtime.spawn(Daemon::start(config)).await??)
 }

@@ -16,7 +16,7 @@ use crate::scratch::{self, Store};
 use crate::sqlite;
 use anyhow::{Context as _, Result, ensure};
 use chinwag_api::{InviteReply, Status, WriteOp, WriteRequest, paths};
-use chinwag_daemon::config::JoinBy;
+use chinwag_daemon::config::InviteSource;
 use chinwag_daemon::{Config, Daemon, Handle};
 use serde_json::{Value, json};
 use std::future::Future;
@@ -214,7 +214,7 @@ async fn peer_of(daemon: &Connections, data: &Path) -> Result<Handle> {
     let invite: InviteReply = serde_json::from_slice(&daemon.post(paths::INVITE, b"{}".to_vec()).await?)?;
     let config = crate::ours::config(Ipv4Addr::LOCALHOST.into(), data, "peer")?;
     Ok(Daemon::start(Config {
-        join: Some(JoinBy::Invite(invite.token.parse()?)),
+        join: Some(InviteSource::Invite(invite.token.parse()?)),
         snapshots: false,
         ..config
     })

@@ -1,0 +1,175 @@
+//! Settings that are network addresses.
+
+use chinwag_base::Address;
+use chinwag_base::address::Network;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+/// The default port for connections between members.
+pub const PORT: u16 = 7171;
+/// The default port of the Kademlia gateway (`--open`).
+pub const GATEWAY_PORT: u16 = 7172;
+
+/// A listen address, as a user writes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub enum Listen {
+    /// TCP and QUIC on every IPv4 and IPv6 interface.
+    Port(u16),
+    /// TCP and QUIC at one IP address and port.
+    Socket(SocketAddr),
+    /// One transport at one IP address and port.
+    Multiaddr(Address),
+}
+
+impl Listen {
+    /// Parses a value of `--open`. A port alone is refused, so that no gateway listens on every interface by accident.
+    ///
+    /// # Errors
+    /// The expected format.
+    pub fn parse_gateway(text: &str) -> Result<Self, String> {
+        Listen::parse_with_ip(text, GATEWAY_PORT)
+            .ok_or_else(|| "expected IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7172".into())
+    }
+
+    /// Parses a value of `--announce`. A missing port is 0 until [`Listen::default_port_from`].
+    pub(super) fn parse_external(text: &str) -> Result<Self, String> {
+        Listen::parse_with_ip(text, 0)
+            .filter(|address| Network::of(address.socket().ip()) < Network::Loopback)
+            .ok_or_else(|| "expected an IP address that other machines can dial, such as 203.0.113.10".into())
+    }
+
+    /// Replaces port 0 with the first fixed port in `listen`, or else with [`PORT`].
+    pub(super) fn default_port_from(&mut self, listen: &[Listen]) {
+        let mut ports =
+            [*self].into_iter().chain(listen.iter().copied()).map(|address| address.socket().port());
+        let port = ports.find(|port| *port != 0).unwrap_or(PORT);
+        if let Listen::Socket(socket) | Listen::Multiaddr(Address { socket, .. }) = self {
+            socket.set_port(port);
+        }
+    }
+
+    fn parse_with_ip(text: &str, default_port: u16) -> Option<Self> {
+        let multiaddr = || text.parse().map(Listen::Multiaddr).ok();
+        let socket = || text.parse().map(Listen::Socket).ok();
+        let ip = || text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>().ok();
+        multiaddr().or_else(socket).or_else(|| Some(Listen::Socket(SocketAddr::new(ip()?, default_port))))
+    }
+
+    fn socket(self) -> SocketAddr {
+        match self {
+            Listen::Port(port) => SocketAddr::from(([0, 0, 0, 0], port)),
+            Listen::Socket(socket) | Listen::Multiaddr(Address { socket, .. }) => socket,
+        }
+    }
+}
+
+impl FromStr for Listen {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        Listen::parse_with_ip(text, PORT)
+            .or_else(|| text.trim_start_matches(':').parse().ok().map(Listen::Port))
+            .ok_or_else(|| "expected PORT, IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7171".into())
+    }
+}
+
+impl TryFrom<String> for Listen {
+    type Error = String;
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+pub(super) fn deserialize_gateway<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Listen>, D::Error> {
+    Vec::<String>::deserialize(d)?
+        .iter()
+        .map(|text| Listen::parse_gateway(text).map_err(D::Error::custom))
+        .collect()
+}
+
+pub(super) fn deserialize_external<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Listen>, D::Error> {
+    Vec::<String>::deserialize(d)?
+        .iter()
+        .map(|text| Listen::parse_external(text).map_err(D::Error::custom))
+        .collect()
+}
+
+/// The BitTorrent DHT in which members publish their addresses (`--meet`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub enum RendezvousDht {
+    /// The public DHT.
+    Mainline,
+    /// The DHT of these bootstrap nodes, each as `HOST:PORT`.
+    Bootstrap(Vec<String>),
+}
+
+impl FromStr for RendezvousDht {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_node = |node: &str| {
+            node.split_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+        };
+        if text == "mainline" {
+            Ok(RendezvousDht::Mainline)
+        } else if text.split(',').all(is_node) {
+            Ok(RendezvousDht::Bootstrap(text.split(',').map(Into::into).collect()))
+        } else {
+            Err("expected mainline, or HOST:PORT of nodes of a BitTorrent DHT, separated by commas".into())
+        }
+    }
+}
+
+impl TryFrom<String> for RendezvousDht {
+    type Error = String;
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn socket(text: &str) -> Result<Listen, String> {
+        Ok(Listen::Socket(text.parse().unwrap()))
+    }
+
+    #[test]
+    fn a_listen_address_is_a_port_an_ip_both_or_a_multiaddr() {
+        assert_eq!("127.0.0.1:0".parse(), socket("127.0.0.1:0"));
+        assert_eq!("127.0.0.1".parse(), socket("127.0.0.1:7171"));
+        assert_eq!("::1".parse(), socket("[::1]:7171"));
+        assert_eq!("[::1]".parse(), socket("[::1]:7171"));
+        assert_eq!("9000".parse(), Ok(Listen::Port(9000)));
+        assert!(matches!("/ip4/127.0.0.1/udp/1/quic-v1".parse(), Ok(Listen::Multiaddr(_))));
+        assert!("x".parse::<Listen>().is_err());
+        assert!("127.0.0.1:99999".parse::<Listen>().is_err());
+    }
+
+    #[test]
+    fn a_gateway_address_needs_an_ip_and_has_its_own_default_port() {
+        assert_eq!(Listen::parse_gateway("127.0.0.1:0"), socket("127.0.0.1:0"));
+        assert_eq!(Listen::parse_gateway("[::1]"), socket("[::1]:7172"));
+        assert!(matches!(Listen::parse_gateway("/ip4/0.0.0.0/tcp/1"), Ok(Listen::Multiaddr(_))));
+        assert!(Listen::parse_gateway("7172").is_err(), "a port alone would mean every interface");
+    }
+
+    #[test]
+    fn an_announced_address_defaults_to_the_listen_port() {
+        let port = |announce: &str, listen: &str| {
+            let mut address = Listen::parse_external(announce).unwrap();
+            address.default_port_from(&[listen.parse().unwrap()]);
+            address.socket().port()
+        };
+        assert_eq!(
+            [port("203.0.113.10", "443"), port("203.0.113.10:80", "443"), port("203.0.113.10", "0")],
+            [443, 80, PORT]
+        );
+        assert!(
+            ["example.org", "0.0.0.0", "127.0.0.1"].iter().all(|bad| Listen::parse_external(bad).is_err())
+        );
+    }
+}

@@ -1,0 +1,150 @@
+//! The command line and the environment.
+
+use super::Config;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Invite, InviteError, Name};
+use clap::builder::BoolishValueParser;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use std::path::PathBuf;
+use std::sync::LazyLock;
+
+/// The flags of `chinwagd` and of `chinwag up`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct DaemonArgs {
+    /// Keep the daemon's data in this directory [default: $XDG_DATA_HOME/chinwag or ~/.local/share/chinwag]
+    #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
+    pub data: Option<PathBuf>,
+    /// Read settings from this file [default: config.toml in the data directory]
+    #[arg(long, value_name = "FILE", env = "CHINWAG_CONFIG")]
+    pub config: Option<PathBuf>,
+    /// Join an overlay first: an invite, or @FILE to wait for a file that contains one
+    #[arg(
+        long,
+        value_name = "INVITE",
+        env = "CHINWAG_JOIN",
+        hide_env_values = true,
+        conflicts_with = "init"
+    )]
+    pub join: Option<String>,
+    /// Run in the background, unless the daemon already runs; the log goes to chinwagd.log in the data directory
+    #[arg(long, short)]
+    pub detach: bool,
+    /// Stop when standard input closes, so that the daemon does not outlive its parent
+    #[arg(long, hide = true)]
+    pub stop_on_stdin_close: bool,
+    #[command(flatten)]
+    #[allow(missing_docs, reason = "clap would show a doc comment as the description of the command")]
+    pub settings: Overrides,
+}
+
+/// The settings of [`Config`] that flags or environment variables set. They override `config.toml`.
+#[derive(Debug, Clone, Default)]
+pub struct Overrides(Option<ArgMatches>);
+
+impl Overrides {
+    pub(super) fn apply(&self, config: &mut Config) {
+        if let Some(matches) = &self.0 {
+            config.update_from_arg_matches(matches).expect("valid values, because clap has parsed them");
+        }
+    }
+
+    /// The value of `--name`.
+    pub fn name(&self) -> Option<&Name> {
+        self.0.as_ref()?.get_one("name")
+    }
+
+    pub(crate) fn invite_to(&self) -> Option<&PathBuf> {
+        self.0.as_ref()?.get_one("invite_to")
+    }
+}
+
+impl Args for Overrides {
+    fn augment_args(command: Command) -> Command {
+        command.args(flags().into_iter().map(|flag| {
+            let variable = format!("CHINWAG_{}", flag.get_id().as_str().to_uppercase());
+            if flag.is_hide_set() { flag } else { flag.env(variable) }
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Overrides {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut matches = matches.clone();
+        // A default must not override the file.
+        for id in flags().iter().map(|flag| flag.get_id().as_str()) {
+            if matches.value_source(id) == Some(ValueSource::DefaultValue) {
+                let _ = matches.try_clear_id(id);
+            }
+        }
+        Ok(Overrides(Some(matches)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|overrides| *self = overrides)
+    }
+}
+
+/// The flags of [`Config`], without environment variables. A `bool` takes `on` or `off`, and a list takes commas.
+fn flags() -> Vec<Arg> {
+    let uniform = |flag: Arg| match flag.get_action() {
+        ArgAction::SetTrue if !flag.is_hide_set() => flag
+            .action(ArgAction::Set)
+            .value_parser(BoolishValueParser::new())
+            .value_name("on|off")
+            .num_args(0..=1)
+            .default_missing_value("on")
+            .hide_possible_values(true),
+        ArgAction::Append => flag.value_delimiter(','),
+        _ => flag,
+    };
+    let command = Config::augment_args(Command::new("config"));
+    command.get_arguments().map(|flag| uniform(flag.clone().display_order(None))).collect()
+}
+
+/// The flags' default values, with a placeholder for the name.
+pub(super) fn defaults() -> Config {
+    static DEFAULTS: LazyLock<Config> = LazyLock::new(|| {
+        let matches = Command::new("config").args(flags()).try_get_matches_from(["config", "--name=node"]);
+        matches
+            .and_then(|matches| Config::from_arg_matches(&matches))
+            .expect("valid, because a test parses them")
+    });
+    DEFAULTS.clone()
+}
+
+/// The value of `--join`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum InviteSource {
+    /// The invite itself.
+    Invite(Invite),
+    /// A file that contains an invite, now or later.
+    File(PathBuf),
+}
+
+impl InviteSource {
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        match text.strip_prefix('@') {
+            Some(file) => Ok(InviteSource::File(file.into())),
+            None => parse_invite(text).map(InviteSource::Invite),
+        }
+    }
+}
+
+/// Parses an invite.
+///
+/// # Errors
+/// `invite_mistyped`, with a hint.
+pub fn parse_invite(text: &str) -> Result<Invite, Failure> {
+    text.parse().map_err(|error: InviteError| {
+        let hint = match error {
+            InviteError::Version => "run the same version of chinwag on both machines",
+            _ => "copy the whole token that `chinwag invite` printed on the other machine",
+        };
+        Failure::new(Kind::InviteMistyped, error.to_string()).hint(hint)
+    })
+}

@@ -1,0 +1,177 @@
+use super::*;
+use clap::{Command, FromArgMatches as _};
+use std::path::Path;
+
+fn command() -> Command {
+    DaemonArgs::augment_args(Command::new("chinwagd"))
+}
+
+fn parse_file(text: &str) -> Result<Config, String> {
+    file::parse(text, Path::new("c.toml")).map_err(|e| e.to_string())
+}
+
+/// The configuration from a `config.toml` in `dir` and from flags.
+fn load_in(dir: &Path, file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
+    std::fs::write(dir.join("config.toml"), file).unwrap();
+    let words = ["chinwagd", "--data", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
+    // The environment of the test process must not count.
+    let matches = command().mut_args(|flag| flag.env(None)).try_get_matches_from(words);
+    let args = DaemonArgs::from_arg_matches(&matches.map_err(|e| e.to_string())?).unwrap();
+    Config::from_args(&args).map_err(|e| e.to_string())
+}
+
+fn load(file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
+    load_in(tempfile::tempdir().unwrap().path(), file, flags)
+}
+
+/// The keys of `config.toml`, as the error for an unknown key lists them.
+fn keys() -> Vec<String> {
+    let failure = file::parse("zzz = 1", Path::new("c.toml")).unwrap_err();
+    failure.because[0].strip_prefix("settings are ").unwrap().split(", ").map(Into::into).collect()
+}
+
+#[test]
+fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
+    let command = command();
+    command.clone().debug_assert();
+    let start_options = ["data", "config", "join", "detach"];
+    let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    let flags: Vec<_> = flags.filter(|flag| !start_options.contains(&flag.get_id().as_str())).collect();
+    assert_eq!(flags.len(), keys().len());
+    for (flag, key) in flags.into_iter().zip(keys()) {
+        assert_eq!(flag.get_long().unwrap(), key.replace('_', "-"));
+        assert_eq!(flag.get_env().unwrap().to_str().unwrap(), format!("CHINWAG_{}", key.to_uppercase()));
+    }
+}
+
+#[test]
+fn the_book_and_the_packaged_file_list_each_setting() {
+    let read =
+        |path: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
+    let (book, packaged) = (read("../docs/src/operating/running.md"), read("../packaging/config.toml"));
+    for key in keys() {
+        assert!(book.contains(&format!("| `{key}` |")), "{key} is not in the book");
+        assert!(packaged.contains(&format!("# {key} = ")), "{key} is not in packaging/config.toml");
+    }
+}
+
+#[test]
+fn the_defaults_equal_those_of_the_gossip_core() {
+    let (config, gossip) = (args::defaults(), chinwag_gossip::Config::default());
+    assert_eq!((config.history_max, config.checkpoint_every), (gossip.log_bytes_max, gossip.checkpoint_rows));
+    assert_eq!(parse_file(""), Ok(config));
+}
+
+#[test]
+fn a_flag_overrides_only_its_own_key_of_the_file() {
+    let file = "listen = ['[::1]:0', '7171']\nprofile = 'fast'\nrelay = false\nhistory_max = 65536";
+    let config = load(file, "--snapshots off --lab").unwrap();
+    assert_eq!((config.listen.len(), config.profile, config.history_max), (2, ProfileName::Fast, 65_536));
+    assert!(!config.relay && !config.snapshots && config.mdns && config.lab);
+    let config = load(file, "--listen 1,2 --listen 3 --profile lan --history-max 32MiB").unwrap();
+    assert_eq!(config.listen, [1, 2, 3].map(Listen::Port));
+    assert_eq!(
+        (config.profile, config.history_max),
+        (ProfileName::Lan, 32 << 20),
+        "even with the default value"
+    );
+}
+
+#[test]
+fn a_variable_overrides_the_file_and_a_flag_overrides_the_variable() {
+    // Setting a variable is unsafe, so the test borrows one that cargo sets.
+    let log = |words: &[&str]| {
+        let matches = command().mut_arg("log", |flag| flag.env("CARGO_PKG_NAME")).get_matches_from(words);
+        let mut config = parse_file("log = 'file'").unwrap();
+        DaemonArgs::from_arg_matches(&matches).unwrap().settings.apply(&mut config);
+        config.log
+    };
+    assert_eq!(log(&["chinwagd"]), std::env::var("CARGO_PKG_NAME").as_deref().unwrap_or("file"));
+    assert_eq!(log(&["chinwagd", "--log", "flag"]), "flag");
+}
+
+#[test]
+fn a_switch_takes_on_or_off_and_is_on_without_a_value() {
+    let mdns = |file, flags| load(file, flags).unwrap().mdns;
+    assert!(mdns("", "") && !mdns("mdns = false", ""));
+    assert!(mdns("mdns = false", "--mdns on") && mdns("mdns = false", "--mdns --relay off"));
+    assert!(!mdns("mdns = true", "--mdns off") && !mdns("", "--mdns=false"));
+    assert!(load("", "--mdns maybe").is_err());
+}
+
+#[test]
+fn the_name_comes_from_the_flag_the_file_the_last_flag_or_the_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let name = |file, flags| load_in(dir.path(), file, flags).unwrap().name;
+    assert_eq!(name("", ""), data_dir::default_name());
+    DataDir::open(dir.path()).unwrap().save_name(&"cy".parse().unwrap());
+    assert_eq!(name("", "").as_str(), "cy");
+    assert_eq!(name("name = 'ada'", "").as_str(), "ada");
+    assert_eq!(name("name = 'ada'", "--name bob").as_str(), "bob");
+}
+
+#[test]
+fn tags_of_the_flag_are_merged_into_those_of_the_file() {
+    let tags = |file, flags| load(file, flags).map(|config| config.tags);
+    assert_eq!(tags("", ""), Ok(Tags::new()));
+    let merged = tags("[tags]\nrole = 'db'\nrack = '2'", "--tags role=web,zone=a");
+    assert_eq!(merged, Ok(parse_tags("rack=2,role=web,zone=a").unwrap()));
+    assert!(tags("[tags]\n'a b' = 'c'", "").unwrap_err().contains("a tag's name has"));
+    assert!(tags("[tags]\nrole = 3", "").unwrap_err().contains("expected a string"));
+}
+
+#[test]
+fn join_conflicts_with_init_from_any_source() {
+    assert!(load("", "--init home --join @invite").unwrap_err().contains("cannot be used with"));
+    assert!(load("init = 'home'", "--join @invite").unwrap_err().contains("cannot be used with"));
+}
+
+#[test]
+fn a_relative_path_in_the_file_is_relative_to_the_file() {
+    let config = load("invite_to = 'invite'", "").unwrap();
+    assert_eq!(config.invite_to, Some(config.data.join("invite")));
+    assert_eq!(load("invite_to = '/a/b'", "").unwrap().invite_to, Some("/a/b".into()));
+}
+
+#[test]
+fn an_unknown_key_is_reported_with_its_position_and_the_nearest_name() {
+    let error = parse_file("name = 'ada'\n  lisen = ['127.0.0.1:0']\n").unwrap_err();
+    assert!(error.starts_with("c.toml:2:3: there is no setting `lisen`"), "{error}");
+    assert!(error.contains("try: listen"), "{error}");
+    for flag_only in ["lab = true", "data = '/x'"] {
+        assert!(parse_file(flag_only).unwrap_err().contains("there is no setting"));
+    }
+}
+
+#[test]
+fn an_invalid_value_is_reported_with_its_position() {
+    for (text, expected) in [
+        ("profile = 'quick'", "c.toml:1:11: unknown variant"),
+        ("name = 'a b'", "c.toml:1:8: a name has"),
+        ("name = ", "c.toml:1:8: "),
+        ("listen = ['nowhere']", "c.toml:1:10: expected PORT, IP"),
+        ("open = ['7172']", "c.toml:1:8: expected IP, IP:PORT"),
+        ("history_max = true", "c.toml:1:15: expected a number of bytes"),
+    ] {
+        let error = parse_file(text).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
+    assert_eq!(parse_file("open = ['127.0.0.1']").unwrap().open, ["127.0.0.1:7172".parse().unwrap()]);
+    assert_eq!(parse_file("history_max = '1 MiB'").unwrap().history_max, 1 << 20);
+}
+
+#[test]
+fn the_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
+    let name = |bytes: &[u8]| load(bytes, "").map(|config| config.name.to_string());
+    assert_eq!(name(b"\xef\xbb\xbfname = 'ada'\r\nmdns = false\r\n").as_deref(), Ok("ada"));
+    assert!(name(b"\xff\xfen\0").unwrap_err().contains("the file is UTF-16 text"));
+}
+
+#[test]
+fn changed_keys_lists_each_setting_that_differs() {
+    let old = args::defaults();
+    assert_eq!(old.changed_keys(&old), [""; 0]);
+    let new = parse_file("listen = ['/ip4/127.0.0.1/tcp/1']\nmdns = false\nrelay = true\nmeet = 'mainline'")
+        .unwrap();
+    assert_eq!(old.changed_keys(&new), ["listen", "mdns", "meet"]);
+}

@@ -1,0 +1,129 @@
+//! The main task of the process: starts the daemon, handles signals, and shuts it down.
+//!
+//! TERM and INT stop the daemon gracefully, and a second one exits at once. HUP reloads the configuration, except on a
+//! terminal, where it means that the terminal was closed and stops the daemon.
+
+use super::reload::Reloader;
+use super::service;
+use crate::config::{Config, DaemonArgs, InviteSource};
+use crate::engine::StopMode;
+use crate::events::{LogEvent, log};
+use crate::handle::{Daemon, Handle};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
+use chinwag_os::service::{Notification, notify};
+use chinwag_os::signal::{Incoming, Signals};
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+use tokio::sync::mpsc;
+
+/// Runs a daemon until it stops. `log_file` is the file behind standard error, for rotation.
+pub(super) async fn serve(
+    args: &DaemonArgs,
+    config: Config,
+    log_file: Option<PathBuf>,
+) -> Result<StopMode, Failure> {
+    let log = log::install(&config.log, config.log_format, log_file)?;
+    let mut stop = stop_requests(args.stop_on_stdin_close)?;
+    let mut hangup = listen(&[Incoming::Hangup])?;
+    let is_on_terminal = io::stdin().is_terminal();
+    let mut reloader = Reloader::new(args, &log, config.clone());
+    notify(Notification::Starting(&startup_status(&config)));
+    let daemon = tokio::select! {
+        daemon = Daemon::start(config) => daemon?,
+        // The wait for an invite file has no timeout.
+        _ = stop.recv() => return Ok(StopMode::Stop),
+        () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
+    };
+    if let Some(name) = args.settings.name() {
+        daemon.save_name(name);
+    }
+    log_started(&daemon).await;
+    let handle_hangups = async {
+        loop {
+            hangup.recv().await;
+            if is_on_terminal {
+                break;
+            }
+            notify(Notification::Reloading);
+            reloader.reload(&daemon).await;
+            notify(Notification::Ready);
+        }
+    };
+    let stopped = tokio::select! {
+        stopped = daemon.stopped() => stopped,
+        _ = stop.recv() => {
+            daemon.leave_on_terminate().await;
+            Ok(StopMode::Stop)
+        }
+        () = service::report_status(&daemon) => Ok(StopMode::Stop),
+        () = handle_hangups => Ok(StopMode::Stop),
+    };
+    if let Err(failure) = &stopped {
+        // The error also goes to standard error, which `chinwag logs` can't read.
+        daemon.log().emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
+    }
+    let mode = stopped.as_ref().copied().unwrap_or_default();
+    notify(match mode {
+        // After `Stopping`, the service manager would kill the restarted process.
+        StopMode::Restart => Notification::Reloading,
+        StopMode::Stop | StopMode::Leave => Notification::Stopping("leaving the overlay"),
+    });
+    tokio::select! {
+        ended = daemon.end(mode) => ended.and(stopped),
+        _ = stop.recv() => stopped.map(|_| StopMode::Stop),
+    }
+}
+
+/// The status line for the service manager while the daemon starts.
+fn startup_status(config: &Config) -> String {
+    match &config.join {
+        Some(InviteSource::File(path)) => {
+            format!("waiting for an invite in {}, or opening the store", path.display())
+        }
+        Some(InviteSource::Invite(invite)) => format!("joining {}", invite.overlay_name),
+        None => "opening the store".into(),
+    }
+}
+
+/// Logs `daemon.started`, with a command to try next.
+async fn log_started(daemon: &Handle) {
+    let (overlay, next) = match daemon.overlay().await.ok().flatten() {
+        Some(credentials) => (credentials.name.to_string(), "chinwag status"),
+        None => ("none".to_owned(), "chinwag init NAME, or chinwag join TOKEN"),
+    };
+    daemon.log().emit(
+        LogEvent::new(Level::Info, "daemon.started")
+            .with("name", daemon.name().as_str())
+            .with("overlay", overlay)
+            .with("version", env!("CARGO_PKG_VERSION"))
+            .with("pid", std::process::id())
+            .with("next", next),
+    );
+}
+
+/// A channel with one message for each TERM or INT, and optionally one when standard input closes.
+fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
+    let (sender, requests) = mpsc::channel(2);
+    let mut signals = listen(&[Incoming::Terminate, Incoming::Interrupt])?;
+    if on_stdin_close {
+        let sender = sender.clone();
+        // A thread, because a read of standard input can't be cancelled.
+        std::thread::spawn(move || {
+            let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+            let _ = sender.blocking_send(());
+        });
+    }
+    tokio::spawn(async move {
+        loop {
+            signals.recv().await;
+            let _ = sender.try_send(());
+        }
+    });
+    Ok(requests)
+}
+
+fn listen(signals: &[Incoming]) -> Result<Signals, Failure> {
+    Signals::listen(signals)
+        .map_err(|e| Failure::new(Kind::Internal, "cannot listen for signals").because(e.to_string()))
+}
