@@ -44,7 +44,7 @@ pub(super) fn up(context: &Context, status: &Status) -> String {
         if let Some(flag) = word.to_str().and_then(|word| word.strip_prefix('-')) {
             let name = flag.trim_start_matches('-').split('=').next().unwrap_or_default();
             is_network_flag =
-                ["listen", "open", "announce", "mdns", "relay", "port-mapping", "meet"].contains(&name);
+                ["listen", "open", "announce", "mdns", "relay", "port-mapping", "rendezvous"].contains(&name);
         }
         if is_network_flag {
             command += &format!(" {}", quoted(word));

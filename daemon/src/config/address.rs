@@ -96,7 +96,7 @@ pub(super) fn deserialize_external<'de, D: Deserializer<'de>>(d: D) -> Result<Ve
         .collect()
 }
 
-/// The BitTorrent DHT in which members publish their addresses (`--meet`).
+/// The BitTorrent DHT in which members publish their addresses (`--rendezvous`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub enum RendezvousDht {

@@ -54,7 +54,7 @@ pub struct Config {
     /// Find members that have moved through a BitTorrent DHT: mainline for the public one, or HOST:PORT,… of bootstrap nodes
     /// [default: none]
     #[arg(long, value_name = "DHT")]
-    pub meet: Option<RendezvousDht>,
+    pub rendezvous: Option<RendezvousDht>,
     /// How fast failures are detected
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t)]
     pub profile: ProfileName,

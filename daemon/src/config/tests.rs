@@ -171,7 +171,8 @@ fn the_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
 fn changed_keys_lists_each_setting_that_differs() {
     let old = args::defaults();
     assert_eq!(old.changed_keys(&old), [""; 0]);
-    let new = parse_file("listen = ['/ip4/127.0.0.1/tcp/1']\nmdns = false\nrelay = true\nmeet = 'mainline'")
-        .unwrap();
-    assert_eq!(old.changed_keys(&new), ["listen", "mdns", "meet"]);
+    let new =
+        parse_file("listen = ['/ip4/127.0.0.1/tcp/1']\nmdns = false\nrelay = true\nrendezvous = 'mainline'")
+            .unwrap();
+    assert_eq!(old.changed_keys(&new), ["listen", "mdns", "rendezvous"]);
 }

@@ -35,7 +35,7 @@ pub(crate) fn spawn_all(state: &Arc<State>, hook: Option<(String, Subscription)>
     if let Some(join) = config.join.clone() {
         tasks.spawn("follow-invite", unattended::follow_invite(state.clone(), join));
     }
-    if let Some(place) = config.meet.clone() {
+    if let Some(place) = config.rendezvous.clone() {
         tasks.spawn("rendezvous", rendezvous::run(state.clone(), place));
     }
     if let Some((command, subscription)) = hook {

@@ -12,7 +12,7 @@ async fn laptops_that_have_both_moved_meet_through_the_bittorrent_dht() {
     let dht = net
         .site(0)
         .within(|| mainline::Testnet::builder(5).bind_address(Internet::address(0)).build().unwrap());
-    let flags = ["--meet", &dht.bootstrap.join(",")];
+    let flags = ["--rendezvous", &dht.bootstrap.join(",")];
     let mut bob = net.found("bob", 1, &flags).await;
     let mut cyn = net.join("cyn", 1, &bob, &flags).await;
     connected(&[&bob, &cyn], &[DIRECT]).await;
