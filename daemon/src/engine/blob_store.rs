@@ -150,3 +150,6 @@ impl BlobStore for OverlayBlobStore {
         });
     }
 }
+
+#[cfg(test)]
+mod tests;

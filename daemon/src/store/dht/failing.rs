@@ -3,16 +3,9 @@
 use super::shared::Shared;
 use super::tests::{Running, blob_of};
 use super::*;
-use crate::engine::blob_store::OverlayBlobStore;
-use crate::net::kad::BlobStore;
 use crate::store::state::faulty::Faults;
-use chinwag_base::NodeId;
-use chinwag_base::limits::KAD_READS_PER_SECOND_MAX;
-use chinwag_dht::{BatchId, BlobHash, Change, Record, RecordKey};
-use chinwag_os::clock;
+use chinwag_dht::{BatchId, Change};
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// A store on a faulty file that holds these, none of it in memory.
 async fn holding(dir: &Path, kept: Vec<(Id, Change)>) -> (RecordStore, Arc<Faults>) {
@@ -25,6 +18,19 @@ async fn holding(dir: &Path, kept: Vec<(Id, Change)>) -> (RecordStore, Arc<Fault
     let db = faults.open(&path).unwrap();
     let store = RecordStore { db: Shared::new(db, Box::new(move || again.open(&path))), commits: 1 };
     (store, faults)
+}
+
+/// A reader of a database with these records, on a faulty file.
+pub(crate) async fn faulty_reader(dir: &Path, records: Vec<(Id, Change)>) -> (RecordReader, Arc<Faults>) {
+    let (store, faults) = holding(dir, records).await;
+    (RecordReader { db: store.db }, faults)
+}
+
+impl RecordReader {
+    /// Runs `work` while the database is locked, as during a reopening.
+    pub(crate) fn while_locked<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.db.while_locked(work)
+    }
 }
 
 fn fail_reads(faults: &Faults, reads: usize) {
@@ -90,57 +96,21 @@ async fn a_writer_that_panics_is_noticed() {
     running.close();
 }
 
-/// What a swarm's task finds, at the first question or a later one.
-async fn found_soon(shelf: &OverlayBlobStore, key: &RecordKey) -> bool {
-    for _ in 0..500 {
-        if shelf.get(key).is_some() {
-            return true;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    false
-}
-
-fn living(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
-    let record = Record::blob(bytes.to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
-    let (held, blob) = IndexEntry::of(record.validate(clock::wall()).unwrap());
-    let key = held.key.clone();
-    (key.clone(), (key.id(), Change::Write { entry: Arc::new(held), blob }))
-}
-
 #[tokio::test]
-async fn a_shelf_answers_at_once_but_waits_for_nobody() {
+async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
-    let blobs = [living(&[1; 100_000]), living(&[2; 100_000]), living(&[3; 100_000])];
-    let kept = blobs.iter().map(|(_, change)| change.clone()).collect();
-    let (store, faults) = holding(dir.path(), kept).await;
-    let reader = RecordReader { db: store.db.clone() };
-    let (commands, _queue) = mpsc::channel(1);
-    let shelf = OverlayBlobStore::new(reader, &commands);
-    assert!(shelf.get(&blobs[0].0).is_some(), "the first question finds it");
-    assert!(store.db.while_locked(|| shelf.get(&blobs[0].0)).is_some(), "and it is at hand then");
-
-    assert!(store.db.while_locked(|| shelf.get(&blobs[1].0)).is_none(), "nobody waits for the database");
-    assert!(found_soon(&shelf, &blobs[1].0).await, "a later question finds it");
-
-    fail_reads(&faults, 1);
-    assert!(shelf.get(&blobs[2].0).is_none(), "the first attempt fails");
-    assert!(found_soon(&shelf, &blobs[2].0).await, "and it is made again elsewhere");
-}
-
-#[tokio::test]
-async fn a_shelf_reads_so_often_within_a_second() {
-    let dir = tempfile::tempdir().unwrap();
-    let (key, change) = living(b"held");
-    let (store, _) = holding(dir.path(), vec![change]).await;
-    let (commands, _queue) = mpsc::channel(1);
-    let shelf = OverlayBlobStore::new(RecordReader { db: store.db.clone() }, &commands);
-    let began = std::time::Instant::now();
-    for n in 0u32..KAD_READS_PER_SECOND_MAX {
-        assert!(shelf.get(&RecordKey::Blob(BlobHash::of(&n.to_be_bytes()))).is_none());
-    }
-    let first = shelf.get(&key);
-    // On a machine so slow that the second is over, there is nothing to see.
-    assert!(first.is_none() || began.elapsed() >= Duration::from_secs(1));
-    assert!(found_soon(&shelf, &key).await);
+    let (path, faults) = (dir.path().join("records.redb"), Arc::new(Faults::default()));
+    drop(open(&path).unwrap());
+    // The reopened database has no faults.
+    let mut running = Running::start(RecordStore {
+        db: Shared::new(faults.open(&path).unwrap(), opener(&path)),
+        commits: 0,
+    });
+    faults.is_full.store(true, SeqCst);
+    let (refused, accepted) = (blob_of(b"refused"), blob_of(b"accepted"));
+    assert!(matches!(running.commit(vec![refused.clone()]).await, RecordsStored::Failed(..)));
+    assert!(matches!(running.commit(vec![accepted.clone()]).await, RecordsStored::Persisted(_)));
+    assert_eq!(running.load(refused.0).await, Ok(None));
+    assert!(running.load(accepted.0).await.unwrap().is_some());
+    running.close();
 }

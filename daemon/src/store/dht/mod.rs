@@ -168,6 +168,6 @@ fn blob(txn: &redb::ReadTransaction, id: &Id) -> Result<Option<Arc<[u8]>>, redb:
 }
 
 #[cfg(test)]
-mod failing;
+pub(crate) mod failing;
 #[cfg(test)]
 mod tests;

@@ -146,6 +146,7 @@ fn other_formats_and_other_files_are_refused_and_left_alone() {
 
 /// The limit is the test's own: `RLIMIT_FSIZE` would end the process by a signal, so the backend itself refuses.
 #[tokio::test]
+#[expect(clippy::print_stderr, reason = "reports the skip")]
 async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
     let dir = tempfile::tempdir().unwrap();
     let small = dir.path().join("small");
@@ -155,7 +156,10 @@ async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
         .arg(&small)
         .output();
     if !mount.is_ok_and(|output| output.status.success()) {
-        tracing::warn!("SKIPPED: no tmpfs can be mounted here");
+        let is_strict =
+            std::env::var("CI").is_ok_and(|ci| ci == "true") && chinwag_os::User::current().is_superuser();
+        assert!(!is_strict, "CI must be able to mount a tmpfs");
+        eprintln!("SKIPPED: no tmpfs can be mounted here");
         return;
     }
     let path = small.join("records.redb");

@@ -5,7 +5,7 @@
 //! itself. A [`CellStoreBuilder`] does not mind in which order its stretches come.
 
 use super::rows::Row as _;
-use super::state::OUT_OF_PLACE;
+use super::tables::OUT_OF_PLACE;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};

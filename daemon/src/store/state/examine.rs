@@ -7,7 +7,7 @@ use super::cells::{Pieces, scan};
 use super::database::{ReadError, table};
 use super::invites::OpenInvite;
 use super::rows::Row as _;
-use super::state::{read_copy, read_head, scan_log};
+use super::tables::{read_copy, read_head, scan_log};
 use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
 use super::{guarded, journal, open_database};
 use chinwag_api::{CheckedStore, Failure};
@@ -129,7 +129,7 @@ fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
     if table.is_empty()? {
         return Ok(bad);
     }
-    for copy in super::state::COPIES {
+    for copy in super::tables::COPIES {
         match read_copy(table, copy) {
             Ok(_) => {}
             Err(ReadError::Damaged(why)) => bad.push(why),

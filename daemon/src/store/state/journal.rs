@@ -21,7 +21,7 @@
 
 use super::database::{META, is_for_want_of_room, table};
 use super::rows::{Row as _, to_row};
-use super::state::{self, BadLogRow, Log};
+use super::tables::{self, BadLogRow, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
 use chinwag_os::fs::{FileId, open_private, sync_dir, write_all_at};
@@ -160,7 +160,7 @@ impl Journal {
     /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] says so.
     pub(super) fn drain(&mut self, txn: WriteTransaction, cut: u64) -> Result<(), redb::Error> {
         let rows = self.content.rows.iter().filter(|(position, _)| *position > cut);
-        state::append(&txn, rows.map(|(position, row)| (*position, row)))?;
+        tables::append(&txn, rows.map(|(position, row)| (*position, row)))?;
         let id = rand::random();
         for name in ID_NAMES {
             txn.open_table(META)?.insert(name, id)?;

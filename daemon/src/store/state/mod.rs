@@ -5,7 +5,7 @@
 //! | `meta` | name | `format`: version of all of this; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`: its id |
 //! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`](chinwag_crdt::Row) of the log |
 //! | `cells` | key, 0, 1, 2 … | both again, and some parts of the key's cell |
-//! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `state` |
+//! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `tables` |
 //! | `invites` | the secret's key | what the invite gives, and to whom it was given |
 //! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
@@ -26,7 +26,6 @@
 
 mod acknowledged;
 mod cells;
-mod compact;
 pub(crate) mod database;
 mod examine;
 #[cfg(test)]
@@ -36,16 +35,16 @@ mod journal;
 mod meter;
 pub(crate) mod replaced;
 pub(crate) mod rows;
-mod state;
+mod storage;
+mod tables;
 mod writer;
 
 pub(crate) use acknowledged::AcknowledgedClocks;
-pub(crate) use compact::Compacted;
 pub(crate) use examine::{Examined, Snapshot, examine};
 pub(crate) use invites::{Offer, OpenInvite, Redeemed, Shown};
 pub(crate) use journal::path_of as journal_path;
 pub(crate) use meter::Meter;
-pub(crate) use writer::{Jobs, Storage, Stored};
+pub(crate) use storage::{Compacted, Jobs, Storage, Stored};
 
 use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
@@ -130,7 +129,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
         let journal = journal::Content::read(path, &db.begin_read()?)?;
         // What it would become, and then not: this is a look.
         let txn = db.begin_write()?;
-        let state = state::read(&txn, &journal, &mut Vec::new())?;
+        let state = tables::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
         let mut replica = Replica::new(ReplicaId::ZERO);
         replica.recover_checkpoint(state.checkpoint);
@@ -163,7 +162,7 @@ impl Store {
         guarded(&self.path, || {
             let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
             txn.set_quick_repair(true);
-            let state = state::read(&txn, self.journal.content(), &mut bad_rows)?;
+            let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;
             if bad_rows.is_empty() {
                 txn.abort()?;
             } else if self.journal.content().bad().is_empty() {
@@ -183,7 +182,7 @@ impl Opened {
         txn.set_quick_repair(true);
         let journal = &mut self.store.journal;
         // A store without a readable clock is refused before anything is written.
-        state::read_head(&txn.open_table(CHECKPOINT)?)?;
+        tables::read_head(&txn.open_table(CHECKPOINT)?)?;
         {
             let mut meta = txn.open_table(META)?;
             meta.insert("format", FORMAT)?;

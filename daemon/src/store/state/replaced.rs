@@ -9,7 +9,7 @@ use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_crdt::Replaced;
-use chinwag_os::fs::open_private;
+use chinwag_os::fs::{open_private, sync_dir};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -70,7 +70,7 @@ fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64)
             bytes_max >> 20
         ));
     }
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)?;
+    sync_dir(dir).map_err(failed)?;
     Ok(Saved { path, end })
 }
 

@@ -1,249 +1,48 @@
-//! The writer thread: takes everything that waits, commits it atomically, and reports the result.
+//! The writer thread: takes all queued jobs, commits them atomically, and reports the results.
 
-use super::acknowledged::{self, Clocks};
 use super::database::{META, is_for_want_of_room, open_database};
-use super::invites::{self, OpenInvite, Redeemed, Shown};
+use super::invites::{self, Redeemed, Shown};
 use super::replaced::Saved;
-use super::{CACHE_BYTES, Compacted, FORMAT, INVITES, Meter, Snapshot, Store, journal, replaced, state};
-use chinwag_base::WallTime;
-use chinwag_base::auth::invite::Secret;
-use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS, DISK_PROBE_MS};
-use chinwag_crdt::{Checkpoint, Replaced, Row};
-use chinwag_gossip::BatchId;
-use chinwag_os::Progress;
-use chinwag_os::clock;
-use redb::ReadableDatabase;
+use super::storage::{Job, Stored};
+use super::{
+    CACHE_BYTES, Compacted, FORMAT, INVITES, Meter, Snapshot, Store, acknowledged, journal, replaced, tables,
+};
+use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
+use chinwag_crdt::Row;
+use chinwag_os::{Progress, clock};
+use redb::{CompactionError, ReadableDatabase};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::JoinHandle;
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
-
-/// What the driver hears from the disk.
-#[derive(Debug)]
-pub(crate) enum Stored {
-    /// The batch is durable.
-    Persisted(BatchId),
-    /// The batch is known not to be on the disk, and why.
-    Failed(BatchId, String),
-    /// What the batch takes away could not be saved, so the batch is not on the disk; and why.
-    NotSaved(BatchId, String),
-    /// The checkpoint is durable.
-    Checkpointed,
-    /// The checkpoint is known not to be on the disk, and why.
-    CheckpointFailed(String),
-    /// The store as of a commit: of everything before this word, and of nothing after it.
-    Snapshot(Result<Snapshot, String>),
-    /// The disk has taken a row that was written to see whether it does, or has refused it for this reason.
-    Probed(Result<(), String>),
-    /// Nobody knows what the disk holds. The process must end.
-    Broken(String),
-}
-
-/// A handle on the writer thread.
-///
-/// What waits for the thread is bounded without a bound on the channel: the node has one batch at the disk at a time,
-/// evictions are bounded by the roll, and invites are limited by the API's queue and by the
-/// strangers that are let into the admission exchange.
-#[derive(Debug, Clone)]
-pub(crate) struct Storage {
-    jobs: Sender<Job>,
-    meter: Meter,
-    progress: Progress,
-}
+use tokio::sync::mpsc;
 
 /// How often it is looked whether everybody who reads a snapshot has done so.
 const READERS_EVERY: Duration = Duration::from_millis(5);
 
-#[derive(Debug)]
-enum Job {
-    Commit {
-        batch: BatchId,
-        first: u64,
-        rows: Vec<Row>,
-        replaced: Vec<Replaced>,
-    },
-    Checkpoint {
-        checkpoint: Box<Checkpoint>,
-        cut: u64,
-    },
-    EndInvites,
-    FlushInvites(oneshot::Sender<Result<(), String>>),
-    Acknowledged(Clocks),
-    Close,
-    Probe,
-    Snapshot,
-    Compact {
-        cut: u64,
-        reply: oneshot::Sender<Result<Compacted, String>>,
-    },
-    AddInvite {
-        secret: Secret,
-        invite: OpenInvite,
-        now: WallTime,
-        /// Whether there was room for it. Noted by the transaction.
-        added: bool,
-        reply: oneshot::Sender<Result<bool, String>>,
-    },
-    Redeem {
-        shown: Shown,
-        now: WallTime,
-        /// Noted by the transaction.
-        redeemed: Redeemed,
-        reply: oneshot::Sender<Result<Redeemed, String>>,
-    },
-}
-
-impl Job {
-    /// If a transaction with this job drains the journal: the position after which its rows are still needed.
-    fn drains_after(&self) -> Option<u64> {
-        match self {
-            Job::Checkpoint { checkpoint, cut } => Some(checkpoint.position.min(*cut)),
-            Job::Commit { .. } | Job::Close => Some(0),
-            _ => None,
-        }
-    }
-}
-
-/// The jobs of a [`Storage`], which wait until its store is loaded.
-pub(crate) struct Jobs {
-    queue: Receiver<Job>,
-    stored: mpsc::UnboundedSender<Stored>,
-    storage: Storage,
-}
-
-impl Jobs {
-    /// Starts the writer thread on `store`.
-    ///
-    /// # Errors
-    /// If the system refuses a thread.
-    pub(crate) fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
-        let Jobs { queue, stored, storage: Storage { meter, progress, .. } } = self;
-        let writer =
-            Writer { store, stored, must_end_invites: false, lease: Arc::default(), meter, progress };
-        std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
-    }
-}
-
-impl Storage {
-    /// A handle on a writer thread that is yet to start, and that will report to `stored`.
-    pub(crate) fn new(stored: mpsc::UnboundedSender<Stored>) -> (Self, Jobs) {
-        let ((jobs, queue), (meter, progress)) = (channel(), Default::default());
-        let storage = Storage { jobs, meter, progress };
-        (storage.clone(), Jobs { queue, stored, storage })
-    }
-
-    /// How the writer thread gets on.
-    pub(crate) fn progress(&self) -> &Progress {
-        &self.progress
-    }
-
-    /// Has a row written if the disk has had nothing to do for a while: only a write shows that it takes writes. The answer
-    /// is a [`Stored`].
-    pub(crate) fn probe(&self) {
-        if self.progress.idle().is_some_and(|idle| idle.as_millis() as u64 >= DISK_PROBE_MS) {
-            self.send(Job::Probe);
-        }
-    }
-
-    /// What the disk takes.
-    pub(crate) fn meter(&self) -> &Meter {
-        &self.meter
-    }
-
-    /// Makes rows of the log durable, the first of them at position `first`, after having saved what they take away. The
-    /// answer is a [`Stored`].
-    pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
-        self.send(Job::Commit { batch, first, rows, replaced });
-    }
-
-    /// Writes a checkpoint down; rows up to `cut` that are in it go. The answer is a [`Stored`].
-    pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
-        self.send(Job::Checkpoint { checkpoint, cut });
-    }
-
-    /// Replaces the members' last acknowledged clocks. There is no answer.
-    pub(super) fn store_acknowledged(&self, clocks: Clocks) {
-        self.send(Job::Acknowledged(clocks));
-    }
-
-    /// Shows the store as it is. The answer is a [`Stored`], in its order among the others.
-    pub(crate) fn snapshot(&self) {
-        self.send(Job::Snapshot);
-    }
-
-    /// Drops rows up to `cut` that are in the checkpoint, and gives back what room the file does not need, after all
-    /// that was asked for before. Commits wait meanwhile.
-    pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
-        self.send(Job::Compact { cut, reply });
-    }
-
-    /// Ends all open invites. If the disk refuses, they end with the next transaction, before any is redeemed.
-    pub(crate) fn end_invites(&self) {
-        self.send(Job::EndInvites);
-    }
-
-    /// Waits until the end of the invites is durable.
-    ///
-    /// # Errors
-    /// If the disk refuses.
-    pub(crate) async fn flush_invites(&self) -> Result<(), String> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Job::FlushInvites(reply));
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
-    }
-
-    /// Opens an invite. `Ok(false)`: too many are open.
-    ///
-    /// # Errors
-    /// If the disk refuses; the invite is not open then.
-    pub(crate) async fn add_invite(
-        &self,
-        secret: Secret,
-        invite: OpenInvite,
-        now: WallTime,
-    ) -> Result<bool, String> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Job::AddInvite { secret, invite, now, added: false, reply });
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
-    }
-
-    /// Redeems an invite: on `Admitted` the joiner is bound to it, durably.
-    ///
-    /// # Errors
-    /// If the disk refuses; nothing is bound then.
-    pub(crate) async fn redeem(&self, shown: Shown, now: WallTime) -> Result<Redeemed, String> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Job::Redeem { shown, now, redeemed: Redeemed::Unknown, reply });
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
-    }
-
-    /// Ends the writer thread once it has done all that it was given. What comes later is refused.
-    pub(crate) fn close(&self) {
-        self.send(Job::Close);
-    }
-
-    fn send(&self, job: Job) {
-        // The thread is gone only after it has reported `Broken`, and then the process is ending.
-        let _ = self.jobs.send(job);
-    }
-}
-
 pub(super) struct Writer {
-    pub(super) store: Store,
+    store: Store,
     stored: mpsc::UnboundedSender<Stored>,
     /// Whether the disk has refused a [`Job::EndInvites`].
     must_end_invites: bool,
     /// Held by everybody who reads a snapshot.
-    pub(super) lease: Arc<()>,
+    lease: Arc<()>,
     meter: Meter,
     progress: Progress,
 }
 
 impl Writer {
-    fn run(mut self, queue: &Receiver<Job>) {
+    pub(super) fn new(
+        store: Store,
+        stored: mpsc::UnboundedSender<Stored>,
+        meter: Meter,
+        progress: Progress,
+    ) -> Self {
+        Writer { store, stored, must_end_invites: false, lease: Arc::default(), meter, progress }
+    }
+
+    pub(super) fn run(mut self, queue: &Receiver<Job>) {
         loop {
             let first = queue.recv().unwrap_or(Job::Close);
             let mut jobs = vec![first];
@@ -401,8 +200,8 @@ impl Writer {
         txn.set_quick_repair(true);
         for job in &mut *jobs {
             match job {
-                Job::Commit { first, rows, .. } => state::append(&txn, (*first..).zip(&*rows))?,
-                Job::Checkpoint { checkpoint, cut } => state::write(&txn, checkpoint, *cut)?,
+                Job::Commit { first, rows, .. } => tables::append(&txn, (*first..).zip(&*rows))?,
+                Job::Checkpoint { checkpoint, cut } => tables::write(&txn, checkpoint, *cut)?,
                 Job::EndInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
                 Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
@@ -421,7 +220,7 @@ impl Writer {
     }
 
     /// redb refuses everything after an I/O error until the file is opened again, which also shows what it holds.
-    pub(super) fn reopen(&mut self, why: &str) -> Result<(), String> {
+    fn reopen(&mut self, why: &str) -> Result<(), String> {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
@@ -443,5 +242,45 @@ impl Writer {
         while Arc::strong_count(&self.lease) > 1 {
             std::thread::sleep(READERS_EVERY);
         }
+    }
+
+    /// Compacts the file. The inner error says why that could not be done, and nothing has changed.
+    ///
+    /// # Errors
+    /// The disk cannot be trusted any more.
+    fn compact(&mut self, cut: u64) -> Result<Result<Compacted, String>, String> {
+        if Arc::strong_count(&self.lease) > 1 {
+            return Ok(Err("somebody is reading it: a check is under way".into()));
+        }
+        let before = self.length();
+        match self.try_compact(cut) {
+            Ok(()) => Ok(Ok(Compacted { before, after: self.length() })),
+            Err(error) => {
+                let why = error.to_string();
+                if !is_for_want_of_room(&error) {
+                    return Err(why);
+                }
+                // A compaction moves pages and loses none, whichever of its commits was the last.
+                self.reopen(&why)?;
+                Ok(Err(why))
+            }
+        }
+    }
+
+    fn try_compact(&mut self, cut: u64) -> Result<(), redb::Error> {
+        let mut txn = self.store.db.begin_write()?;
+        txn.set_quick_repair(true);
+        tables::cut(&txn, cut)?;
+        txn.commit()?;
+        match self.store.db.compact() {
+            Ok(_) => Ok(()),
+            Err(CompactionError::Storage(error)) => Err(error.into()),
+            // Nobody but this thread writes, there are no savepoints, and readers have been asked for.
+            Err(other) => Err(redb::StorageError::Corrupted(other.to_string()).into()),
+        }
+    }
+
+    fn length(&self) -> u64 {
+        std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
     }
 }

@@ -1,0 +1,141 @@
+//! `overlay.toml`: the overlay that this node belongs to, and its grant.
+
+use super::{DataDir, SMALL_FILE_BYTES_MAX, other_format, read_small};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Grant, Keypair, OverlayId, OverlayName, Role, RootCode, codec, hex};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// The version of `overlay.toml`.
+const PAPERS_FORMAT: u64 = 2;
+
+/// A node's membership papers: the overlay's name and the node's grant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Credentials {
+    /// The overlay's name on this node.
+    pub name: OverlayName,
+    /// This node's grant. It contains the overlay's id.
+    pub grant: Grant,
+}
+
+impl Credentials {
+    /// The overlay.
+    pub fn overlay(&self) -> OverlayId {
+        self.grant.overlay()
+    }
+
+    /// The text of `overlay.toml`.
+    pub(crate) fn to_text(&self) -> String {
+        let file = PapersFile {
+            format: PAPERS_FORMAT,
+            name: self.name.clone(),
+            id: self.overlay().to_string(),
+            role: self.grant.role(),
+            grant: hex::encode(&codec::encode(&self.grant)),
+        };
+        toml::to_string(&file).expect("strings encode, because TOML has them")
+    }
+
+    /// Parses the text of `overlay.toml`. The error describes the damage.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let file: PapersFile = toml::from_str(text).map_err(|e| e.message().to_owned())?;
+        let bytes = hex::decode(&file.grant).ok_or("the grant is not hexadecimal")?;
+        let grant: Grant = codec::decode::<{ SMALL_FILE_BYTES_MAX as usize }, _>(&bytes)
+            .map_err(|e| format!("the grant: {e}"))?;
+        if grant.overlay().to_string() != file.id {
+            return Err("the grant is for another overlay than the one named".into());
+        }
+        Ok(Credentials { name: file.name, grant })
+    }
+}
+
+/// `overlay.toml`.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PapersFile {
+    format: u64,
+    name: OverlayName,
+    id: String,
+    role: Role,
+    grant: String,
+}
+
+/// The format of an `overlay.toml` of any version; `None` if the text is no such file. Format 1 has no number.
+fn papers_format(text: &str) -> Option<u64> {
+    let file: toml::Table = text.parse().ok()?;
+    match file.get("format") {
+        Some(format) => format.as_integer()?.try_into().ok(),
+        None => file.contains_key("grant").then_some(1),
+    }
+}
+
+/// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
+pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
+    DataDir::read_only(dir).credentials().ok().flatten().map(|credentials| credentials.name)
+}
+
+impl DataDir {
+    /// This node's papers; `None` before `init` and `join`.
+    ///
+    /// # Errors
+    /// If the file exists but is unreadable or damaged.
+    pub fn credentials(&self) -> Result<Option<Credentials>, Failure> {
+        let path = self.path().join("overlay.toml");
+        let Some(text) = read_small(&path)? else { return Ok(None) };
+        if let Some(found) = papers_format(&text).filter(|found| *found != PAPERS_FORMAT) {
+            return Err(other_format(&path, found, PAPERS_FORMAT));
+        }
+        let damaged = |why: String| {
+            Failure::new(Kind::Storage, format!("{} is damaged", path.display()))
+                .because(why)
+                .hint("restore it from a backup, or remove it and join the overlay again")
+        };
+        Credentials::parse(&text).map(Some).map_err(damaged)
+    }
+
+    /// Writes this node's papers.
+    ///
+    /// # Errors
+    /// If the file can't be written.
+    pub fn save_credentials(&self, credentials: &Credentials) -> Result<(), Failure> {
+        self.write("overlay.toml", credentials.to_text().as_bytes())
+    }
+
+    pub(super) fn remove_papers(&self) -> Result<(), Failure> {
+        self.remove("overlay.toml")
+    }
+
+    /// Founds an overlay: creates its root key and signs an admin's grant for this node.
+    ///
+    /// # Errors
+    /// If this node already belongs to an overlay, or a file can't be written.
+    pub fn init_overlay(
+        &self,
+        name: OverlayName,
+        keeps_root: bool,
+        mut entropy: impl FnMut() -> [u8; 32],
+    ) -> Result<(Credentials, RootCode), Failure> {
+        if let Some(credentials) = self.credentials()? {
+            return Err(Failure::new(
+                Kind::HasOverlay,
+                format!("this daemon already belongs to overlay {}", credentials.name),
+            )
+            .hint("found the new overlay in another directory: --data DIR"));
+        }
+        let key = self.keypair(&mut entropy)?;
+        if let Some(old) = self.read_key("root.key")? {
+            // The papers of this key's overlay were removed, or a crash came between writing the two files. The new overlay
+            // needs a new root key, or it would accept all grants of the old one.
+            self.write_key(&format!("root-{}.key", OverlayId::of_root(&old.id())), &old)?;
+            self.remove("root.key")?;
+        }
+        let root = Keypair::from_secret(entropy());
+        if keeps_root {
+            self.write_key("root.key", &root)?;
+        }
+        let grant = Grant::by_root(&root, key.id(), Role::Admin);
+        let credentials = Credentials { name, grant };
+        self.save_credentials(&credentials)?;
+        Ok((credentials, RootCode(root)))
+    }
+}

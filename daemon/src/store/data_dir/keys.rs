@@ -1,0 +1,165 @@
+//! The key files: the node's identity, the gateway's, and the overlay's root key.
+
+use super::{DataDir, read_small};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
+use chinwag_os::fs::Access;
+use std::path::Path;
+
+/// The file that marks a directory whose copy has taken its place.
+const SUPERSEDED: &str = "superseded";
+
+/// The root key of the overlay to which the data directory `dir` belongs.
+///
+/// # Errors
+/// If it isn't there, or can't be read.
+pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
+    let data_dir = DataDir::read_only(dir);
+    let credentials = data_dir
+        .credentials()?
+        .ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))?;
+    let root = data_dir.root()?.filter(|root| OverlayId::of_root(&root.id()) == credentials.overlay());
+    let root = root.ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("the root key of {} is not on this machine", credentials.name))
+            .because("`chinwag init` has shown its code, and has kept it only with --keep-root")
+    })?;
+    Ok((credentials.name, RootCode(root)))
+}
+
+/// Deletes the root key from the data directory `dir`.
+///
+/// # Errors
+/// If the disk refuses.
+pub fn remove_root(dir: &Path) -> Result<(), Failure> {
+    DataDir::read_only(dir).remove("root.key")
+}
+
+impl DataDir {
+    /// The node's key. The first call creates it from `entropy`.
+    ///
+    /// # Errors
+    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's home.
+    pub fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+        if self.identity()?.is_none() && self.credentials()?.is_some() {
+            return Err(Failure::new(
+                Kind::Storage,
+                format!("{} is missing", self.path().join("identity.key").display()),
+            )
+            .because("the grant in overlay.toml is valid only with that key")
+            .hint("restore it from a backup, or remove overlay.toml and join the overlay again"));
+        }
+        let key = self.key("identity.key", entropy)?;
+        // A crash came between writing a new key and its grant: the old key is still a member, or evicted.
+        if let Some(node) =
+            self.credentials()?.map(|credentials| credentials.grant.node()).filter(|node| *node != key.id())
+            && let Some(old) = self.read_key(&format!("identity-{node}.key"))?
+        {
+            self.write_key("identity.key", &old)?;
+            return Ok(old);
+        }
+        Ok(key)
+    }
+
+    /// The node's key, if there is one.
+    pub(crate) fn identity(&self) -> Result<Option<Keypair>, Failure> {
+        self.read_key("identity.key")
+    }
+
+    /// Gives the node another key, and with it another id. The old one stays in a file named after it.
+    ///
+    /// # Errors
+    /// If a file can't be read or written.
+    pub(crate) fn change_key(&self, key: &Keypair) -> Result<(), Failure> {
+        if let Some(old) = self.identity()? {
+            self.write_key(&format!("identity-{}.key", old.id()), &old)?;
+        }
+        self.write_key("identity.key", key)
+    }
+
+    /// The Kademlia gateway's key, separate from the node's because external clients see it. The first call creates it from `entropy`.
+    ///
+    /// # Errors
+    /// As [`DataDir::keypair`].
+    pub(crate) fn gateway_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+        self.key("gateway.key", entropy)
+    }
+
+    /// The Kademlia gateway's key, if the gateway was ever opened.
+    pub(crate) fn gateway_identity(&self) -> Result<Option<Keypair>, Failure> {
+        self.read_key("gateway.key")
+    }
+
+    /// The overlay's root key, if this node founded the overlay.
+    ///
+    /// # Errors
+    /// If the file exists but is unusable.
+    pub fn root(&self) -> Result<Option<Keypair>, Failure> {
+        self.read_key("root.key")
+    }
+
+    /// Records that a newer process has this node's key. A start here would have a newer generation still, and stop that process
+    /// in turn, so [`DataDir::check_not_superseded`] refuses it.
+    ///
+    /// # Errors
+    /// If the key can't be read, or the file can't be written.
+    pub(crate) fn mark_superseded(&self) -> Result<(), Failure> {
+        let Some(key) = self.identity()? else { return Ok(()) };
+        self.write(SUPERSEDED, format!("{}\n", key.id()).as_bytes())
+    }
+
+    /// # Errors
+    /// If the directory is marked as superseded and still has the same key.
+    pub(crate) fn check_not_superseded(&self) -> Result<(), Failure> {
+        match (read_small(&self.path().join(SUPERSEDED))?, self.identity()?) {
+            (Some(id), Some(key)) if id.trim() == key.id().to_string() => Err(self.superseded()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The error of a daemon whose key a newer process has.
+    pub(crate) fn superseded(&self) -> Failure {
+        let file = self.path().join(SUPERSEDED);
+        Failure::new(Kind::Superseded, "a newer process has taken over this node's key")
+            .because(format!("{} was copied, and the copy was started", self.path().display()))
+            .because("one key is one member, so this copy does not run any more")
+            .hint("make this machine a member of its own: chinwag join TOKEN --data NEW_DIR")
+            .hint(format!("if the other copy is gone for good: rm {}", file.display()))
+    }
+
+    fn key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+        match self.read_key(file)? {
+            Some(key) => Ok(key),
+            None => {
+                let key = Keypair::from_secret(entropy());
+                self.write_key(file, &key)?;
+                Ok(key)
+            }
+        }
+    }
+
+    pub(super) fn read_key(&self, file: &str) -> Result<Option<Keypair>, Failure> {
+        let path = self.path().join(file);
+        let Some(text) = read_small(&path)? else { return Ok(None) };
+        if let Some(access) =
+            path.metadata().ok().map(|meta| Access::of(&meta)).filter(|access| !access.is_private())
+        {
+            return Err(Failure::new(
+                Kind::Permission,
+                format!("{} can be read by others ({access})", path.display()),
+            )
+            .because("a user who can read this key can impersonate this node")
+            .hint(access.restrict_command(&path)));
+        }
+        let secret =
+            hex::decode(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
+                Failure::new(Kind::Storage, format!("{} is not a key", path.display()))
+                    .because("a key file holds 64 hexadecimal digits")
+                    .hint("restore it from a backup; with a new key this node is a new member")
+            })?;
+        Ok(Some(Keypair::from_secret(secret)))
+    }
+
+    pub(super) fn write_key(&self, file: &str, key: &Keypair) -> Result<(), Failure> {
+        self.write(file, format!("{}\n", hex::encode(&key.secret())).as_bytes())
+    }
+}

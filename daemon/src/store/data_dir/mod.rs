@@ -1,0 +1,250 @@
+//! A daemon's data directory: its key, its overlay's papers and its store.
+//!
+//! | file | content | mode |
+//! |---|---|---|
+//! | `identity.key` | the node's Ed25519 secret | 0600 |
+//! | `root.key` | the overlay's root secret, if the founding node keeps it | 0600 |
+//! | `overlay.toml` | the overlay's name and id, and this node's grant | 0600 |
+//! | `members` | the members' signed records, and the evictions, leaves and later grants | 0600 |
+//! | `store.redb` | replicated state, invites | 0600 |
+//! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
+//! | `store.end` | how many writes the journal has | 0600 |
+//! | `records.redb` | the DHT records that this node holds | 0600 |
+//! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
+//! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
+//! | `history` | the state of each member in each minute of the last day | 0600 |
+//! | `ages` | how long the values that expire have been here | 0600 |
+//! | `snapshots` | all keys as they were, a file a day | 0600 |
+//! | `left-*` | the data of a member that has left its overlay | 0700 |
+//! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
+//! | `config.toml` | settings, optional | |
+//! | `port` | the last listening port | 0600 |
+//! | `name` | the name that the daemon was last started with by a flag, if any | 0600 |
+//! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
+//! | `lock` | locked by the process that uses the directory | 0600 |
+//!
+//! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
+//! `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged parts are ignored, and the daemon does
+//! without them.
+
+mod archive;
+mod credentials;
+mod defaults;
+mod keys;
+
+pub use credentials::{Credentials, overlay_of};
+pub use defaults::{default_dir, default_name};
+pub use keys::{remove_root, root_of};
+
+use chinwag_api::{Failure, Kind};
+use chinwag_base::Name;
+use chinwag_os::fs::{create_private_dir_all, open_private, replace, sync_dir};
+use chinwag_os::lock;
+use std::fs::{self, File, TryLockError};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// How long the system may take to release the lock of a killed process.
+const ENDING_MAX: Duration = Duration::from_millis(400);
+/// Size limit of keys and papers. A grant takes less than a kilobyte, so a larger file is damaged.
+const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
+/// A data directory, locked by this process.
+#[derive(Debug)]
+pub struct DataDir {
+    dir: PathBuf,
+    /// The system releases the lock when the process ends, even after a crash.
+    lock: Mutex<Option<File>>,
+}
+
+/// The error for a file of a data directory whose format is `found`, where this build reads only `ours`.
+pub(crate) fn other_format(path: &Path, found: u64, ours: u64) -> Failure {
+    let (version, hint) = if found > ours {
+        ("a newer", "run the newer chinwagd again, or another data directory: --data DIR")
+    } else {
+        (
+            "an older",
+            "with the older programs run `chinwag export > FILE`; then start this one with a new directory \
+             (--data DIR), found or join an overlay, and run `chinwag import FILE`",
+        )
+    };
+    Failure::new(Kind::Storage, format!("{} was written by {version} chinwagd", path.display()))
+        .because(format!("its format is {found}, this build reads {ours}"))
+        .because("it has been left as it is")
+        .hint(hint)
+}
+
+/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved. The API and `--json`
+/// have paths as text. The directory need not exist.
+///
+/// # Errors
+/// A usage error if it is not.
+pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let existing = dir.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
+    match existing.iter().chain([&dir]).find(|path| path.to_str().is_none()) {
+        None => Ok(()),
+        Some(path) => {
+            Err(Failure::new(Kind::BadRequest, format!("the path {} is not valid UTF-8", path.display()))
+                .hint("use a directory whose path is UTF-8"))
+        }
+    }
+}
+
+impl DataDir {
+    /// Opens and locks `dir`. Creates it with mode 0700 if it is missing.
+    ///
+    /// # Errors
+    /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
+    /// or its path is not UTF-8.
+    pub fn open(dir: &Path) -> Result<Self, Failure> {
+        let failed = |what: &str, error: std::io::Error| {
+            Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
+                .because(error.to_string())
+                .hint("use another directory: --data DIR")
+        };
+        check_utf8(dir)?;
+        create_private_dir_all(dir).map_err(|e| failed("create", e))?;
+        let dir = dir.canonicalize().map_err(|e| failed("open", e))?;
+        let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;
+        match try_lock_patiently(&lock) {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                let mut holder = String::new();
+                let _ = (&mut lock).take(32).read_to_string(&mut holder);
+                let holder = match holder.trim() {
+                    "" => "another process".to_owned(),
+                    pid => format!("the process with pid {pid}"),
+                };
+                return Err(Failure::new(Kind::Taken, format!("{} is in use by {holder}", dir.display()))
+                    .because("a data directory serves one daemon at a time")
+                    .hint("chinwag status")
+                    .hint("another data directory for a second daemon: --data DIR"));
+            }
+            Err(TryLockError::Error(error)) => return Err(failed("lock", error)),
+        }
+        // The pid is only for the message above, so a failed write is ignored.
+        let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
+        Ok(DataDir { dir, lock: Mutex::new(Some(lock)) })
+    }
+
+    /// Opens `dir` read-only: creates no files and doesn't lock it.
+    pub(crate) fn read_only(dir: &Path) -> Self {
+        DataDir { dir: dir.to_owned(), lock: Mutex::new(None) }
+    }
+
+    /// Releases the lock. This process must not write to the directory afterwards.
+    pub(crate) fn release(&self) {
+        lock(&self.lock).take();
+    }
+
+    /// Whether the directory was deleted under the running daemon.
+    pub(crate) fn is_deleted(&self) -> bool {
+        let lock = lock(&self.lock);
+        lock.as_ref().is_some_and(chinwag_os::fs::is_deleted)
+    }
+
+    /// The directory.
+    pub fn path(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The path of the store.
+    pub fn store_path(&self) -> PathBuf {
+        self.dir.join("store.redb")
+    }
+
+    fn remove(&self, file: &str) -> Result<(), Failure> {
+        let path = self.dir.join(file);
+        fs::remove_file(&path).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot remove {}", path.display())).because(e.to_string())
+        })
+    }
+
+    /// The path of the DHT's records.
+    pub fn records_path(&self) -> PathBuf {
+        self.dir.join("records.redb")
+    }
+
+    /// The path of the members and the roll.
+    pub(crate) fn members_path(&self) -> PathBuf {
+        self.dir.join("members")
+    }
+
+    /// The path of the latest events.
+    pub(crate) fn events_path(&self) -> PathBuf {
+        self.dir.join("events.jsonl")
+    }
+
+    /// The path of the ages of values that expire.
+    pub(crate) fn ages_path(&self) -> PathBuf {
+        self.dir.join("ages")
+    }
+
+    /// The path of the history.
+    pub(crate) fn history_path(&self) -> PathBuf {
+        self.dir.join("history")
+    }
+
+    /// The last listening port. Reusing it keeps the addresses valid that other members have stored.
+    pub(crate) fn last_port(&self) -> Option<u16> {
+        read_small(&self.dir.join("port")).ok().flatten()?.trim().parse().ok().filter(|port| *port != 0)
+    }
+
+    /// Stores the port for the next start. Without it other members make one failed dial, so errors are ignored.
+    pub(crate) fn save_port(&self, port: u16) {
+        if self.last_port() != Some(port) {
+            let _ = self.write("port", port.to_string().as_bytes());
+        }
+    }
+
+    /// The name given to the daemon by a flag at an earlier start.
+    pub(crate) fn last_name(&self) -> Option<Name> {
+        read_small(&self.dir.join("name")).ok().flatten()?.trim().parse().ok()
+    }
+
+    /// Stores the name for starts without a flag. Errors are ignored: a disk that refuses this file refuses the store too.
+    pub(crate) fn save_name(&self, name: &Name) {
+        if self.last_name().as_ref() != Some(name) {
+            let _ = self.write("name", format!("{name}\n").as_bytes());
+        }
+    }
+
+    fn write(&self, file: &str, bytes: &[u8]) -> Result<(), Failure> {
+        let path = self.dir.join(file);
+        replace(&path, bytes).and_then(|()| sync_dir(&self.dir)).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
+        })
+    }
+}
+
+/// Takes the lock; waits up to [`ENDING_MAX`] for a process that is ending.
+fn try_lock_patiently(lock: &File) -> Result<(), TryLockError> {
+    let give_up = Instant::now() + ENDING_MAX;
+    loop {
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) if Instant::now() < give_up => std::thread::sleep(ENDING_MAX / 20),
+            other => return other,
+        }
+    }
+}
+
+fn read_small(path: &Path) -> Result<Option<String>, Failure> {
+    let unreadable =
+        |why: String| Failure::new(Kind::Storage, format!("cannot read {}", path.display())).because(why);
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(e) => return Err(unreadable(e.to_string())),
+    };
+    let mut text = String::new();
+    file.take(SMALL_FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(|e| unreadable(e.to_string()))?;
+    if text.len() as u64 > SMALL_FILE_BYTES_MAX {
+        return Err(unreadable(format!("the file is larger than {SMALL_FILE_BYTES_MAX} bytes")));
+    }
+    Ok(Some(text))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+use super::*;
+use crate::store::state::journal_path;
+use chinwag_base::{Keypair, Role};
+use std::os::unix::fs::PermissionsExt;
+
+fn entropy() -> impl FnMut() -> [u8; 32] {
+    let mut n = 0;
+    move || {
+        n += 1;
+        [n; 32]
+    }
+}
+
+#[test]
+fn a_home_keeps_its_key_and_its_papers() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    assert_eq!(data_dir.credentials(), Ok(None));
+    let (credentials, _) = data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    let id = data_dir.keypair(|| panic!("the key is there")).unwrap().id();
+    drop(data_dir);
+
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    assert_eq!(data_dir.credentials(), Ok(Some(credentials.clone())));
+    assert_eq!(credentials.grant.verify(credentials.overlay(), id), Ok(Role::Admin));
+    let again = data_dir.init_overlay("other".parse().unwrap(), true, entropy()).unwrap_err();
+    assert!(again.to_string().contains("already belongs to overlay home"), "{again}");
+    for file in ["identity.key", "root.key", "overlay.toml", "lock"] {
+        let mode = fs::metadata(dir.path().join(file)).unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode, 0o600, "{file}");
+    }
+}
+
+#[test]
+fn a_store_is_set_aside_only_with_papers_and_comes_back_without_them() {
+    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (credentials, _) =
+        DataDir::open(other.path()).unwrap().init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.save_credentials_without_store(&credentials).unwrap_err();
+    assert_eq!(data_dir.credentials(), Ok(None), "there is no store to rename");
+
+    fs::write(data_dir.store_path(), "keys").unwrap();
+    let journal = journal_path(&data_dir.store_path());
+    fs::write(&journal, "latest keys").unwrap();
+    // A directory in the way of the temporary file stands for a full disk.
+    let in_the_way = dir.path().join("overlay.toml.new");
+    fs::create_dir(&in_the_way).unwrap();
+    data_dir.save_credentials_without_store(&credentials).unwrap_err();
+    assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
+    fs::remove_dir(&in_the_way).unwrap();
+
+    data_dir.save_credentials_without_store(&credentials).unwrap();
+    assert!(!data_dir.store_path().exists() && data_dir.credentials() == Ok(Some(credentials)));
+    fs::write(data_dir.store_path(), "the overlay's").unwrap();
+    fs::write(&journal, "the overlay's").unwrap();
+    data_dir.restore_store().unwrap();
+    assert_eq!(fs::read_to_string(&journal).unwrap(), "latest keys");
+    assert_eq!(data_dir.credentials(), Ok(None));
+    assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
+}
+
+#[test]
+fn the_lost_key_of_a_member_is_not_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    fs::remove_file(dir.path().join("identity.key")).unwrap();
+    let error = data_dir.keypair(|| [9; 32]).unwrap_err();
+    assert!(error.message.ends_with("identity.key is missing"), "{error}");
+    assert!(!dir.path().join("identity.key").exists());
+}
+
+#[test]
+fn a_second_process_is_refused_with_the_pid_of_the_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let _home = DataDir::open(dir.path()).unwrap();
+    // A second open file has a lock of its own, as in a second process.
+    let error = DataDir::open(dir.path()).unwrap_err();
+    assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
+    assert_eq!(error.exit().code(), 4);
+}
+
+#[test]
+fn papers_of_another_format_are_not_called_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    for (text, says) in [("grant = \"00\"", "an older chinwagd"), ("format = 1000", "a newer chinwagd")] {
+        fs::write(dir.path().join("overlay.toml"), text).unwrap();
+        let error = data_dir.credentials().unwrap_err();
+        assert!(error.message.contains(says), "{error}");
+    }
+}
+
+#[test]
+fn a_superseded_home_is_refused_until_it_has_another_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.keypair(|| [1; 32]).unwrap();
+    assert_eq!(data_dir.check_not_superseded(), Ok(()));
+    data_dir.mark_superseded().unwrap();
+    assert_eq!(data_dir.check_not_superseded().unwrap_err().kind, Kind::Superseded);
+    data_dir.change_key(&Keypair::from_secret([2; 32])).unwrap();
+    assert_eq!(data_dir.check_not_superseded(), Ok(()));
+}
+
+#[test]
+fn damaged_files_are_reported_and_not_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    let credentials = dir.path().join("overlay.toml");
+    for text in [
+        "",
+        "name = \"home\"",
+        "nonsense",
+        "format = 2\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
+    ] {
+        fs::write(&credentials, text).unwrap();
+        let error = data_dir.credentials().unwrap_err();
+        assert!(error.to_string().contains("damaged"), "{error}");
+        assert_eq!(fs::read_to_string(&credentials).unwrap(), text, "it is left as it was");
+    }
+    fs::write(dir.path().join("identity.key"), "zz").unwrap();
+    assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("not a key"));
+    fs::set_permissions(dir.path().join("identity.key"), fs::Permissions::from_mode(0o644)).unwrap();
+    assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
+}
