@@ -1,7 +1,7 @@
-//! The file `ages`: how long this node has held the things that expire, summed over its processes.
+//! The file `ages`: the uptime for which this node has stored each expiring value, summed over restarts.
 //!
-//! Nothing is deleted because of the wall clock, only because of these ages. The file is written regularly and at an orderly
-//! end. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
+//! Values are deleted by these ages, never by the wall clock. The file is written periodically and at a clean shutdown. If
+//! it is outdated, damaged or missing, ages are too low, which only delays deletions.
 
 use crate::store::state::replaced::FileAges;
 use crate::store::state::rows::{Row as _, to_row};
@@ -17,14 +17,14 @@ const SAVE_EVERY_MIN: Duration = Duration::from_secs(10);
 /// The longest interval: the time that a crash adds to a ttl.
 const SAVE_EVERY_MAX: Duration = Duration::from_secs(600);
 
-/// The writer of the file.
+/// Writes the file in the background, at growing intervals.
 pub(crate) struct AgesFile {
     path: PathBuf,
     saved: Moment,
     interval: Duration,
-    /// The last write, which returns the ages of the files with saved values.
+    /// The write in progress. It returns the ages of the `replaced-*.jsonl` files.
     writing: Option<JoinHandle<FileAges>>,
-    /// These ages before the first write.
+    /// The ages of those files as read at the start, until the first write.
     recovered: FileAges,
 }
 

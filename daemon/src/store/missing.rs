@@ -15,7 +15,7 @@ fn is_lost(path: &Path) -> bool {
     }
 }
 
-/// The files that an earlier start has made and that are lost, each with the consequence. To be called before they are opened.
+/// The files of an earlier start that are now missing or empty, each with the consequence. Call it before they are opened.
 pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
     let (store, records) = (data_dir.store_path(), data_dir.records_path());
     let journal = journal_path(&store);

@@ -8,7 +8,7 @@ use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The start of the name of a directory with the data of a member that has left.
+/// The prefix of the directory with the data of a member that has left.
 const ARCHIVE_PREFIX: &str = "left-";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
@@ -28,11 +28,11 @@ const ARCHIVED: [&str; 11] = [
 ];
 
 impl DataDir {
-    /// Writes this node's papers and renames the store's files, so that the next engine starts with an empty store. An engine
+    /// Writes this node's credentials and renames the store's files, so that the next engine starts with an empty store. An engine
     /// that has the store open isn't disturbed. The previous renamed file is replaced.
     ///
     /// # Errors
-    /// If a file can't be written or renamed. The store keeps its name then, and there are no papers.
+    /// If a file can't be written or renamed. The store keeps its name then, and there are no credentials.
     pub(crate) fn save_credentials_without_store(&self, credentials: &Credentials) -> Result<(), Failure> {
         self.save_credentials(credentials)?;
         self.rename_store(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
@@ -41,7 +41,7 @@ impl DataDir {
         })
     }
 
-    /// Reverses [`DataDir::save_credentials_without_store`]. The papers go first: with them, the next start would send the old store's
+    /// Reverses [`DataDir::save_credentials_without_store`]. The credentials are removed first: with them, the next start would send the old store's
     /// values to all members.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl DataDir {
             }
         }
         let exists = |file: &&str| self.path().join(file).exists();
-        // The grant goes before the key: a key without a grant is a node on its own, but a grant without its key can't start.
+        // The grant is removed before the key: a key without a grant is a node on its own, but a grant without its key can't start.
         ["port", "overlay.toml", "identity.key", "members"]
             .into_iter()
             .filter(exists)

@@ -9,7 +9,7 @@ use std::path::Path;
 /// The version of `overlay.toml`.
 const PAPERS_FORMAT: u64 = 2;
 
-/// A node's membership papers: the overlay's name and the node's grant.
+/// A node's proof of membership: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The overlay's name on this node.
@@ -19,7 +19,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// The overlay.
+    /// The overlay's id.
     pub fn overlay(&self) -> OverlayId {
         self.grant.overlay()
     }
@@ -49,7 +49,7 @@ impl Credentials {
     }
 }
 
-/// `overlay.toml`.
+/// The fields of `overlay.toml`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PapersFile {
@@ -75,7 +75,7 @@ pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
 }
 
 impl DataDir {
-    /// This node's papers; `None` before `init` and `join`.
+    /// This node's credentials; `None` before `init` and `join`.
     ///
     /// # Errors
     /// If the file exists but is unreadable or damaged.
@@ -93,7 +93,7 @@ impl DataDir {
         Credentials::parse(&text).map(Some).map_err(damaged)
     }
 
-    /// Writes this node's papers.
+    /// Writes this node's credentials durably.
     ///
     /// # Errors
     /// If the file can't be written.
@@ -105,7 +105,7 @@ impl DataDir {
         self.remove("overlay.toml")
     }
 
-    /// Founds an overlay: creates its root key and signs an admin's grant for this node.
+    /// Creates an overlay: generates its root key, and signs an admin grant for this node.
     ///
     /// # Errors
     /// If this node already belongs to an overlay, or a file can't be written.
@@ -124,8 +124,8 @@ impl DataDir {
         }
         let key = self.keypair(&mut entropy)?;
         if let Some(old) = self.read_key("root.key")? {
-            // The papers of this key's overlay were removed, or a crash came between writing the two files. The new overlay
-            // needs a new root key, or it would accept all grants of the old one.
+            // The credentials for this key's overlay were removed, or a crash came between writing the two files. The new
+            // overlay needs a new root key, or it would accept all grants of the old one.
             self.write_key(&format!("root-{}.key", OverlayId::of_root(&old.id())), &old)?;
             self.remove("root.key")?;
         }

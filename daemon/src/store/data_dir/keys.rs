@@ -6,7 +6,7 @@ use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
 use chinwag_os::fs::Access;
 use std::path::Path;
 
-/// The file that marks a directory whose copy has taken its place.
+/// Marks a directory that was superseded by a copy of itself.
 const SUPERSEDED: &str = "superseded";
 
 /// The root key of the overlay to which the data directory `dir` belongs.
@@ -38,7 +38,7 @@ impl DataDir {
     /// The node's key. The first call creates it from `entropy`.
     ///
     /// # Errors
-    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's home.
+    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's directory.
     pub fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         if self.identity()?.is_none() && self.credentials()?.is_some() {
             return Err(Failure::new(
@@ -65,7 +65,7 @@ impl DataDir {
         self.read_key("identity.key")
     }
 
-    /// Gives the node another key, and with it another id. The old one stays in a file named after it.
+    /// Replaces the node's key, and with it its id. The old key is kept as `identity-ID.key`.
     ///
     /// # Errors
     /// If a file can't be read or written.
@@ -107,6 +107,8 @@ impl DataDir {
         self.write(SUPERSEDED, format!("{}\n", key.id()).as_bytes())
     }
 
+    /// Checks that no copy of this directory has taken over its key.
+    ///
     /// # Errors
     /// If the directory is marked as superseded and still has the same key.
     pub(crate) fn check_not_superseded(&self) -> Result<(), Failure> {
@@ -116,7 +118,7 @@ impl DataDir {
         }
     }
 
-    /// The error of a daemon whose key a newer process has.
+    /// The error of a daemon that was superseded by a newer process with the same key.
     pub(crate) fn superseded(&self) -> Failure {
         let file = self.path().join(SUPERSEDED);
         Failure::new(Kind::Superseded, "a newer process has taken over this node's key")

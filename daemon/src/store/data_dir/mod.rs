@@ -1,4 +1,4 @@
-//! A daemon's data directory: its key, its overlay's papers and its store.
+//! A daemon's data directory: its keys, its credentials and its databases.
 //!
 //! | file | content | mode |
 //! |---|---|---|
@@ -46,9 +46,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long the system may take to release the lock of a killed process.
+/// The time that the system may need to release the lock of a killed process.
 const ENDING_MAX: Duration = Duration::from_millis(400);
-/// Size limit of keys and papers. A grant takes less than a kilobyte, so a larger file is damaged.
+/// The size limit of key files and `overlay.toml`. A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -145,12 +145,12 @@ impl DataDir {
         lock.as_ref().is_some_and(chinwag_os::fs::is_deleted)
     }
 
-    /// The directory.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.dir
     }
 
-    /// The path of the store.
+    /// The path of the replicated state.
     pub fn store_path(&self) -> PathBuf {
         self.dir.join("store.redb")
     }
@@ -167,7 +167,7 @@ impl DataDir {
         self.dir.join("records.redb")
     }
 
-    /// The path of the members and the roll.
+    /// The path of the member list and the access list.
     pub(crate) fn members_path(&self) -> PathBuf {
         self.dir.join("members")
     }
@@ -182,7 +182,7 @@ impl DataDir {
         self.dir.join("ages")
     }
 
-    /// The path of the history.
+    /// The path of the history of member states.
     pub(crate) fn history_path(&self) -> PathBuf {
         self.dir.join("history")
     }
@@ -219,7 +219,7 @@ impl DataDir {
     }
 }
 
-/// Takes the lock; waits up to [`ENDING_MAX`] for a process that is ending.
+/// Takes the lock; waits up to [`ENDING_MAX`] for an exiting process to release it.
 fn try_lock_patiently(lock: &File) -> Result<(), TryLockError> {
     let give_up = Instant::now() + ENDING_MAX;
     loop {

@@ -1,4 +1,4 @@
-//! The records, read again: is every row of the index what it was, and every blob what its name says?
+//! `chinwag check` for the DHT: verifies the checksum of each index row and the hash of each blob.
 
 use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::Shared};
@@ -8,18 +8,18 @@ use chinwag_dht::{BlobHash, Id, RecordKey};
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
 use std::path::Path;
 
-/// What was found among the records.
+/// The result of examining the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExaminedRecords {
     pub(crate) counts: CheckedRecords,
-    /// Which rows and blobs are not believed, and why.
+    /// A description of each damaged row or blob.
     pub(crate) bad: Vec<String>,
 }
 
 /// Examines the records at `path`, which no daemon has open, and changes nothing. `None` if they are not there.
 ///
 /// # Errors
-/// If they cannot be read, or are none of this version's.
+/// If the file is unreadable or has another format.
 pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Failure> {
     if !path.exists() {
         return Ok(None);
@@ -34,10 +34,11 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
 }
 
 impl RecordReader {
-    /// Reads every row of the index, and if `blobs` is true every blob, one by one: nobody waits for long.
+    /// Checks the index, and the hash of each blob if `blobs` is true. Each blob has its own transaction, so a reopening
+    /// never waits long.
     ///
     /// # Errors
-    /// If the disk does not give the index.
+    /// If the index is unreadable.
     pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, String> {
         let (mut examined, named) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
@@ -50,7 +51,7 @@ impl RecordReader {
             let why = match is_right {
                 Ok(Some(true)) => continue,
                 Ok(Some(false)) => "its bytes are not those that its name says".to_owned(),
-                // One that has ended since the index was read is in neither.
+                // The record was deleted after the index was read.
                 Ok(None) if !self.has(INDEX, &id)? => continue,
                 Ok(None) => "its bytes are not there".to_owned(),
                 Err(why) => why,
@@ -66,7 +67,7 @@ impl RecordReader {
     }
 }
 
-/// Every row of the index, and the blobs that it names.
+/// Checks the index, and returns the hashes of the blobs in it.
 fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>), redb::Error> {
     let (mut examined, mut named) = (ExaminedRecords::default(), Vec::new());
     let Some(index) = table(txn, INDEX)? else { return Ok((examined, named)) };

@@ -1,4 +1,4 @@
-//! Disks that fail under the records.
+//! The DHT's database on a disk that fails.
 
 use super::shared::Shared;
 use super::tests::{Running, blob_of};
@@ -7,7 +7,7 @@ use crate::store::state::faulty::Faults;
 use chinwag_dht::{BatchId, Change};
 use std::sync::atomic::Ordering::SeqCst;
 
-/// A store on a faulty file that holds these, none of it in memory.
+/// A store with these records, on a faulty file without a cache.
 async fn holding(dir: &Path, kept: Vec<(Id, Change)>) -> (RecordStore, Arc<Faults>) {
     let path = dir.join("records.redb");
     let mut running = Running::start(open(&path).unwrap().store);
@@ -72,7 +72,7 @@ async fn a_commit_after_anothers_failed_read_is_made_and_the_process_goes_on() {
     let (store, faults) = holding(dir.path(), vec![letter.clone()]).await;
     let mut running = Running::start(store);
     fail_reads(&faults, 1);
-    // One attempt, as a swarm's task makes it: the error stays in the database.
+    // `try_get` does not reopen, so the database stays in its error state.
     let once = running.storage.reader().try_get(&letter.0).unwrap();
     assert!(once.is_err(), "the only attempt fails");
     let more = blob_of(b"more");

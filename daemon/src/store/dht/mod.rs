@@ -1,21 +1,21 @@
-//! Records on the disk: a redb database of their own, beside the replicated state's.
+//! The DHT's records on disk, in a redb database of their own.
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | `format`: version of all of this; `commits`: how many there were |
-//! | `index` | a record's place | its row: a [`IndexEntry`], in the form of [`crate::store::state::rows`] |
-//! | `blobs` | a blob's place | its bytes |
-//! | `quarantine` | a place | an index row that was damaged, as it was found |
+//! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
+//! | `index` | a record's id | its row: a [`IndexEntry`], in the form of [`crate::store::state::rows`] |
+//! | `blobs` | a blob's id | its bytes |
+//! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //!
-//! The index is read whole at the start and lives in memory; blobs are read one by one. A blob's bytes need no checksum,
-//! because its key is their hash: the core checks it whenever they are read. An index row that is damaged is set aside
-//! and told: the record's other owners bring it again, and a blob's bytes stay until then.
+//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is
+//! its hash, which the core verifies at each read. A damaged index row is quarantined and reported. The record's other
+//! owners send it again, and its blob is kept until then.
 //!
-//! Records have a file of their own because they are many, large and expendable: a damaged `records.redb` costs what the
-//! other owners send again, a damaged `store.redb` the node's own history.
+//! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,
+//! but a damaged `store.redb` may lose this node's unsent writes.
 //!
-//! Two threads use it. One commits batches, one fsync each; the other reads blobs, so that a slow disk holds up no timer
-//! and no client of the rest. redb lets readers see the last commit while the next is made.
+//! One thread commits batches, with one fsync each, and another reads blobs, so a slow disk never blocks the driver.
+//! Readers see the last commit while the next one runs.
 
 mod examine;
 mod shared;
@@ -40,32 +40,32 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 
 /// The version of the tables above.
 const FORMAT: u64 = 3;
-/// What redb may keep in memory, where its own choice is a gigabyte. The index is in memory already, and a blob that is read
-/// twice is in the system's page cache: what is left are the pages on the way to them.
+/// The cache limit of redb, whose default is a gigabyte. It only needs the B-tree's inner pages: the index is in memory,
+/// and blobs are in the system's page cache.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Open records and what was in them.
+/// An open database and its index.
 #[derive(Debug)]
 pub(crate) struct Opened {
     /// The database, to be handed to [`RecordStorage::start`].
     pub(crate) store: RecordStore,
     /// The index.
     pub(crate) records: Vec<IndexEntry>,
-    /// Index rows that were not believed. They are in the quarantine now.
+    /// Damaged index rows, now in the quarantine.
     pub(crate) bad_rows: Vec<BadRow>,
 }
 
-/// The database and how often it was written.
+/// The database and its commit counter.
 #[derive(Debug)]
 pub(crate) struct RecordStore {
     db: Shared,
     commits: u64,
 }
 
-/// Opens the records at `path`, making the file if it is not there.
+/// Opens or creates the database at `path`.
 ///
 /// # Errors
-/// If it cannot be read or written, is no such database, or has another format. The file is left as it is.
+/// If the file is inaccessible, is not such a database, or has another format. It is left unchanged.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let (mut records, mut bad_rows) = (Vec::new(), Vec::new());
@@ -80,7 +80,7 @@ fn opener(path: &Path) -> Opener {
     Box::new(move || open().map_err(|e| e.to_string()))
 }
 
-/// One transaction: tables that are there, the index read, and every bad row moved to the quarantine.
+/// Creates missing tables, reads the index and quarantines its bad rows, in one transaction. Returns the commit counter.
 fn begin(
     db: &Database,
     records: &mut Vec<IndexEntry>,
@@ -122,39 +122,39 @@ pub(crate) fn read_row(place: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
     Ok(held)
 }
 
-/// A record as it is kept: its row, and a blob's bytes.
+/// A record's index entry, and the bytes if it is a blob.
 pub(crate) type Kept = (IndexEntry, Option<Arc<[u8]>>);
 
-/// A reader of records: cheap to copy, for any thread. It waits for the disk, so it is not for the driver's task.
+/// Reads records from any thread; cheap to clone. It blocks on the disk, so the driver's task must not call it.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordReader {
     db: Shared,
 }
 
 impl RecordReader {
-    /// The durable record in this place, with a blob's bytes. Neither its end nor its hash has been looked at.
+    /// The durable record with this id. Neither its expiry nor its hash is checked.
     ///
     /// # Errors
-    /// If the disk does not give it.
+    /// If the read fails.
     pub(crate) fn get(&self, id: &Id) -> Result<Option<Kept>, String> {
         self.db.read(|txn| kept(txn, id))?
     }
 
-    /// The same for those who must not wait: `None` if the database is being opened again. It is tried once.
+    /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being reopened.
     pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<Kept>, String>> {
         Some(self.db.try_read(|txn| kept(txn, id))?.flatten())
     }
 
-    /// The bytes of the blob in this place, as they are on the disk.
+    /// The unverified bytes of the blob with this id.
     ///
     /// # Errors
-    /// If the disk does not give them.
+    /// If the read fails.
     pub(crate) fn blob(&self, id: &Id) -> Result<Option<Arc<[u8]>>, String> {
         self.db.read(|txn| blob(txn, id))
     }
 }
 
-/// The inner error is of a row that is not believed.
+/// The inner error describes a damaged row.
 fn kept(txn: &redb::ReadTransaction, id: &Id) -> Result<Result<Option<Kept>, String>, redb::Error> {
     let index = txn.open_table(INDEX)?;
     let Some(row) = index.get(id.as_bytes().as_slice())? else { return Ok(Ok(None)) };

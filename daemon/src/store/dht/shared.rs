@@ -1,8 +1,8 @@
-//! The open database, for those who read and the one who writes.
+//! A database that the readers and the writer share, and that any of them can reopen.
 //!
-//! redb refuses everything after an I/O error, even one of a read, until the file is opened again. So whoever meets an
-//! error has it opened again and tries once more; only what fails on a fresh database is told. Opening waits until nobody
-//! has the file open, and of several who met the same error the first does it for all.
+//! After an I/O error, even in a read, redb refuses all calls until the file is reopened. So a failed call reopens it and
+//! retries once. Reopening waits for all running calls, and an epoch number ensures that one error causes only one
+//! reopening.
 
 use crate::store::state::database::SafeDatabase;
 use redb::{Database, ReadTransaction, ReadableDatabase};
@@ -14,7 +14,7 @@ const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this
 /// Opens the file.
 pub(super) type Opener = Box<dyn Fn() -> Result<SafeDatabase, String> + Send + Sync>;
 
-/// The database. Cheap to clone.
+/// A handle on the database. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Shared(Arc<Inner>);
 
@@ -24,15 +24,15 @@ struct Inner {
 }
 
 struct Slot {
-    /// None after the file could not be opened again; whoever comes next tries to.
+    /// `None` after reopening has failed; the next call retries.
     db: Option<SafeDatabase>,
-    /// How often it was opened.
+    /// Incremented at each opening.
     opened: u64,
-    /// Whether the node has ended. The file is not opened again then.
+    /// Set when the node stops. The file is never reopened then.
     is_closed: bool,
 }
 
-/// What a use of the database came to, and which opening of it that was.
+/// The result of a call, and the epoch of the database that it used.
 pub(super) struct Used<T> {
     pub(super) result: Result<T, redb::Error>,
     pub(super) opened: u64,
@@ -50,7 +50,7 @@ impl Shared {
         Shared(Arc::new(Inner { slot, opener }))
     }
 
-    /// Uses the database, which nobody opens again meanwhile.
+    /// Runs `work` on the database, which is not reopened meanwhile.
     ///
     /// # Errors
     /// If it is not open and cannot be opened.
@@ -69,10 +69,10 @@ impl Shared {
         Ok(Used { result: work(db), opened: slot.opened })
     }
 
-    /// Reads; after a failure once more, on a database that was opened meanwhile.
+    /// Runs `read`. After a failure, reopens the database and retries once.
     ///
     /// # Errors
-    /// If the second time fails too.
+    /// If the retry fails too.
     pub(super) fn read<T>(
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
@@ -89,7 +89,7 @@ impl Shared {
         }
     }
 
-    /// Reads once, and only if nobody has the database locked: for those who must not wait.
+    /// Runs `read` once. Returns `None` instead of waiting for a reopening.
     pub(super) fn try_read<T>(
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
@@ -98,7 +98,7 @@ impl Shared {
         slot.db.as_ref().map(|db| looked(db, &read))
     }
 
-    /// Opens the file again, unless somebody has done so since the opening that failed.
+    /// Reopens the file, unless another thread has done so since the epoch `failed`.
     ///
     /// # Errors
     /// If it cannot be opened.
@@ -110,7 +110,7 @@ impl Shared {
         if slot.opened != failed && slot.db.is_some() {
             return Ok(());
         }
-        // The file is locked by whoever has it open, so it is closed first.
+        // The open database locks the file, so it is closed first.
         slot.db = None;
         slot.db = Some((self.0.opener)()?);
         slot.opened += 1;
@@ -133,7 +133,7 @@ impl Shared {
 
 fn looked<T>(db: &Database, read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>) -> Result<T, String> {
     let look = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
-    // Pages that contradict each other are answered with a panic; nothing of it is left behind but the transaction.
+    // redb panics on corrupt pages. That affects only this transaction.
     catch_unwind(AssertUnwindSafe(look))
         .map_err(|_| "the pages of the records contradict each other".to_owned())?
         .map_err(|e| e.to_string())

@@ -1,4 +1,4 @@
-//! What the disk may do to records, and what must come of it.
+//! Recovery of the DHT's database after restarts and damage.
 
 use super::*;
 use crate::store::state::faulty::alter;
@@ -144,7 +144,7 @@ fn other_formats_and_other_files_are_refused_and_left_alone() {
     assert_eq!(std::fs::read(&path).unwrap(), letter);
 }
 
-/// The limit is the test's own: `RLIMIT_FSIZE` would end the process by a signal, so the backend itself refuses.
+/// Uses a small tmpfs, because `RLIMIT_FSIZE` would kill the process with a signal.
 #[tokio::test]
 #[expect(clippy::print_stderr, reason = "reports the skip")]
 async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
@@ -190,7 +190,7 @@ async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
     assert!(std::process::Command::new("umount").arg(&small).status().unwrap().success());
 }
 
-/// With a daemon and without one: a row that is damaged, a blob that has other bytes than its name says, and one that has none.
+/// Damages an index row, changes the bytes of one blob, and removes those of another.
 #[tokio::test]
 async fn an_examination_finds_damaged_rows_and_blobs_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();

@@ -14,20 +14,20 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use tokio::sync::mpsc;
 
-/// What the driver hears from the records' disk.
+/// An event from the DHT's disk threads to the driver.
 #[derive(Debug)]
 pub(crate) enum RecordsStored {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is known not to be on the disk, and why.
+    /// The batch is certainly not on disk; with the error.
     Failed(BatchId, String),
-    /// A blob has been read, or why not.
+    /// The result of reading a blob.
     Loaded(LoadId, Result<Option<Arc<[u8]>>, String>),
-    /// Nobody knows what the disk holds. The process must end.
+    /// The content of the disk is unknown. The process must exit.
     Broken(String),
 }
 
-/// A handle on the two threads. What waits for them is bounded by the core: it has one batch at the disk, and
+/// A handle on the two threads. The core bounds their queues: it has one batch in flight, and at most
 /// [`LOADS_MAX`](chinwag_base::limits::LOADS_MAX) reads.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordStorage {
@@ -81,14 +81,14 @@ impl RecordStorage {
         Ok((storage, [writing, reading]))
     }
 
-    /// How the thread that writes gets on, and the one that reads.
+    /// The progress of the writer and of the reader, for the health check.
     pub(crate) fn progress(&self) -> [&Progress; 2] {
         [&self.writing, &self.reading]
     }
 
     /// Makes a batch of changes durable, all or nothing. The answer is a [`RecordsStored`].
     pub(crate) fn commit(&self, batch: BatchId, changes: Vec<(Id, Change)>) {
-        // The threads are gone only when the process is ending.
+        // The threads exit only when the node stops.
         let _ = self.batches.send(Batch::Commit(batch, changes));
     }
 
@@ -97,12 +97,12 @@ impl RecordStorage {
         let _ = self.loads.send(Load::Blob(load, id));
     }
 
-    /// A reader for others.
+    /// A reader that bypasses the two threads.
     pub(crate) fn reader(&self) -> RecordReader {
         self.reader.clone()
     }
 
-    /// Ends the threads once they have done all that they were given. What comes later is dropped.
+    /// Stops the threads after the queued jobs. Later jobs are dropped.
     pub(crate) fn close(&self) {
         let _ = self.batches.send(Batch::Close);
         let _ = self.loads.send(Load::Close);
@@ -119,8 +119,7 @@ impl Writer {
     fn run(mut self, queue: &Receiver<Batch>) {
         while let Ok(Batch::Commit(batch, changes)) = queue.recv() {
             self.progress.begin(COMMIT_STUCK_MS);
-            // redb panics on pages that contradict each other. If the panic ended this thread, all later requests would
-            // wait for ever.
+            // redb panics on corrupt pages. If the panic ended this thread, all later requests would hang.
             let written = catch_unwind(AssertUnwindSafe(|| self.write(&changes)))
                 .unwrap_or_else(|_panic| Err("the pages of the records contradict each other".into()));
             self.progress.end();
@@ -138,14 +137,14 @@ impl Writer {
         self.store.db.close();
     }
 
-    /// One transaction. `Some` says why it is known not to have happened; an error means that the disk cannot be trusted
-    /// any more.
+    /// Commits the changes. `Some` is the error of a commit that certainly had no effect; `Err` means that the content of
+    /// the disk is unknown.
     ///
-    /// redb says `PreviousIo` to whoever comes after an error of another's, here a reader's: nothing that was written
-    /// has failed then. The changes say what is to be, not what is to be done, so they are made once more.
+    /// `PreviousIo` means that a reader's error has disabled the database, and no write has failed. The changes are
+    /// idempotent, so they are retried.
     ///
-    /// A commit that failed for want of room has not happened if the database, opened again, counts as many commits as
-    /// before. After any other failure, a failed fsync above all, what can be read back proves nothing.
+    /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter. After any
+    /// other failure, a failed fsync above all, reading back proves nothing.
     fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
         let mut used = self.transaction(changes)?;
         if matches!(used.result, Err(redb::Error::PreviousIo)) {

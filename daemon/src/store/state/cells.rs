@@ -1,8 +1,7 @@
-//! The cells on disk, read by as many threads as there are processors.
+//! Parallel loading of the cells.
 //!
-//! A start is nearly all this: a million cells are a million checksums to verify, values to decode and terms to hash. The
-//! table is walked by one thread at a time, which takes a batch of rows as they are; what is in them each finds out by
-//! itself. A [`CellStoreBuilder`] does not mind in which order its stretches come.
+//! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of raw rows from
+//! the table, and decode their batches in parallel. The results can be merged in any order.
 
 use super::rows::Row as _;
 use super::tables::OUT_OF_PLACE;
@@ -16,31 +15,31 @@ use std::thread;
 
 /// Rows that a thread takes at a time.
 const BATCH_ROWS: usize = 4_096;
-/// More would only wait for each other to take rows.
+/// More threads would contend for the table.
 const THREADS_MAX: usize = 4;
 
-/// A table of pieces.
+/// A table whose values are split into rows, keyed by name and index.
 pub(super) trait Pieces: ReadableTable<(&'static str, u32), &'static [u8]> {}
 impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> Pieces for T {}
 
-/// What is in the table of cells.
+/// The result of reading the table of cells.
 #[derive(Default)]
 pub(super) struct Scanned {
-    /// The cells of which every piece is believed.
+    /// The cells whose pieces are all intact.
     pub(super) cells: CellStoreBuilder,
-    /// The pieces that are not believed.
+    /// The damaged pieces.
     pub(super) bad: Vec<BadPiece>,
-    /// The keys of the cells that such a piece is missing in.
+    /// The keys of the cells that lack a piece.
     pub(super) keys: BTreeSet<String>,
 }
 
-/// A piece of a cell that is not believed.
+/// A damaged or misplaced piece of a cell.
 pub(super) struct BadPiece {
-    /// Where it stands.
+    /// The table key under which it was found, with `index`.
     pub(super) text: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
-    /// The key that it names, if it can be read: a row in another's place is missing in its own.
+    /// The key inside the row, if it decodes. A misplaced row is also missing from that cell.
     names: Option<Key>,
     pub(super) why: String,
 }
@@ -53,20 +52,21 @@ pub(super) fn scan(table: &impl Pieces) -> Result<Scanned, redb::Error> {
         scanned.keys.extend(names.iter().map(|key| key.as_str().to_owned()));
     }
     if !scanned.keys.is_empty() {
-        // Pieces of theirs that are believed have been taken for the whole cell. It happens once in a disk's life.
+        // The first pass built partial cells from the intact pieces of these keys. Damage is rare, so a second pass is
+        // cheap enough.
         scanned.cells = scan_but(table, &scanned.keys)?.cells;
     }
     Ok(scanned)
 }
 
-/// Reads every piece of every cell but of those under these keys.
+/// Reads all cells except those with the `excluded` keys.
 fn scan_but(table: &impl Pieces, but: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
     let source = Mutex::new(Source { pieces: table.iter()?, kept: None });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
     let mut scanned = thread::scope(|scope| {
         let work = || Source::scan(&source, but);
-        // One that the system refuses is one less.
+        // If a thread fails to start, the others do its share.
         let others: Vec<_> = (1..threads)
             .filter_map(|_| thread::Builder::new().name("opening".into()).spawn_scoped(scope, work).ok())
             .collect();
@@ -82,10 +82,10 @@ fn scan_but(table: &impl Pieces, but: &BTreeSet<String>) -> Result<Scanned, redb
     Ok(scanned)
 }
 
-/// The rows that nobody has taken yet.
+/// The rows that no thread has taken yet.
 struct Source<'a> {
     pieces: Range<'a, (&'static str, u32), &'static [u8]>,
-    /// The first row of the next batch, which was taken in order to see where this one ends.
+    /// The first row of the next batch, read ahead to find the end of the last cell.
     kept: Option<(String, u32, Vec<u8>)>,
 }
 
@@ -95,7 +95,7 @@ impl Source<'_> {
         let (mut scanned, mut batch) = (Scanned::default(), Batch::default());
         loop {
             batch.clear();
-            // Poisoned if redb panics over its pages, which ends all of this.
+            // Poisoned only if redb has panicked on corrupt pages, which fails the whole scan.
             source.lock().expect("nobody panics who reads a sound store").fill(&mut batch)?;
             if batch.pieces.is_empty() {
                 return Ok(scanned);
@@ -123,12 +123,12 @@ impl Source<'_> {
     }
 }
 
-/// Rows as they stand in the table, in one piece of memory that the next ones use again.
+/// Raw rows, in buffers that are reused for the next batch.
 #[derive(Default)]
 struct Batch {
     texts: String,
     rows: Vec<u8>,
-    /// Where the text and the row end, and the number between.
+    /// For each row: the end of its key in `keys`, its index, and its end in `rows`.
     pieces: Vec<(usize, u32, usize)>,
 }
 
@@ -145,7 +145,7 @@ impl Batch {
         self.pieces.push((self.texts.len(), index, self.rows.len()));
     }
 
-    /// The cells that these rows are.
+    /// Decodes the rows into cells.
     fn cells(&self, but: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> CellStoreBuilder {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
@@ -158,7 +158,7 @@ impl Batch {
             }
             match <(Key, u32, Vec<Part>)>::from_row(row) {
                 Ok((key, at, parts)) if key.as_str() == text && at == index => match &mut last {
-                    // All pieces of a cell stand together.
+                    // The pieces of a cell are adjacent.
                     Some((same, cell)) if *same == key => cell.extend(parts),
                     _ => {
                         if let Some((key, parts)) = last.replace((key, parts)) {

@@ -1,4 +1,4 @@
-//! A redb database in a file: opened with care, never deleted, and judged when it fails.
+//! Opening and reading redb databases that may be damaged. A damaged file is reported, never deleted.
 
 use crate::store::data_dir::other_format;
 use chinwag_api::{Failure, Kind};
@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Once;
 
-/// Numbers about the database itself; `format` is the version of its tables.
+/// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
 /// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
@@ -54,11 +54,10 @@ impl Drop for SafeDatabase {
     }
 }
 
-/// Opens the database at `path`, making it if it is not there; says whether it is new. `cache_bytes` is what redb may keep
-/// in memory.
+/// Opens or creates the database at `path`, and returns whether it is new. `cache_bytes` bounds the memory of redb.
 ///
 /// # Errors
-/// If it cannot be read, is no such database, or has another format than `format`. It is left as it is.
+/// If the file is unreadable, is not such a database, or has another format than `format`. It is left unchanged.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
@@ -78,11 +77,11 @@ pub(crate) fn open_database(
     Ok((db, is_new))
 }
 
-/// Why a database cannot be read.
+/// An error while reading a database.
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Disk(redb::Error),
-    /// Both copies of what is kept twice are damaged.
+    /// Both copies of the checkpoint's metadata are damaged.
     Damaged(String),
 }
 
@@ -92,9 +91,9 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
-/// Reads from a database whose pages may contradict each other, which redb may answer with a panic.
+/// Runs `read`, and converts errors and panics to a `Failure`. redb may panic on corrupt pages.
 pub(crate) fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, Failure> {
-    // What a panic leaves behind is dropped with the whole store.
+    // After a panic the caller drops the whole store, so no inconsistent state is used.
     let why = match catch_quietly(read) {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) => error.to_string(),
@@ -123,7 +122,7 @@ fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
     result
 }
 
-/// A store that cannot be used, and what to do about it.
+/// The error for an unusable database, with hints.
 pub(crate) fn unreadable(path: &Path, why: &str) -> Failure {
     Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
         .because(why)
@@ -135,7 +134,7 @@ pub(crate) fn unreadable(path: &Path, why: &str) -> Failure {
         ))
 }
 
-/// A table, if there is one: after a crash before the very first commit there is none.
+/// Opens a table if it exists. After a crash before the first commit, none does.
 pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
     txn: &ReadTransaction,
     definition: TableDefinition<K, V>,
@@ -160,7 +159,8 @@ fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<
     }
 }
 
-/// Whether a commit failed for want of room, after which the database can be opened again and asked what it holds.
+/// Whether a commit failed because the disk or the quota is full. Only then is it safe to reopen the database and
+/// continue.
 pub(crate) fn is_for_want_of_room(error: &redb::Error) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))

@@ -1,7 +1,7 @@
-//! The store, read again row by row: is every checksum right, and does what comes of it agree with itself?
+//! `chinwag check` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
 //!
-//! Nothing is changed, and nothing waits: redb shows a reader one commit while others follow. What is found here would
-//! have been found at the next start, which sets damaged rows aside and has peers repair them.
+//! It reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
+//! quarantine it, and let peers repair it.
 
 use super::cells::{Pieces, scan};
 use super::database::{ReadError, table};
@@ -24,41 +24,41 @@ use std::sync::Arc;
 pub(crate) struct Snapshot {
     txn: ReadTransaction,
     journal: Box<journal::Content>,
-    /// The writer closes no database that somebody reads.
+    /// Keeps the writer from closing the database.
     lease: Arc<()>,
 }
 
-/// What was found in a store.
+/// The result of examining a store.
 #[derive(Debug, Default)]
 pub(crate) struct Examined {
-    /// What the tables hold, and the state that a start would make of it.
+    /// Row counts, and a summary of the recovered state.
     pub(crate) counts: CheckedStore,
-    /// Rows that are not believed: where each is, and why.
+    /// The location and the damage of each bad row.
     pub(crate) bad: Vec<String>,
-    /// Positions of the log at which there should be a row.
+    /// Positions of missing rows in the log.
     pub(crate) gaps: Vec<RangeInclusive<u64>>,
-    /// Whether the cells and notes are those of which the checkpoint has the digest; `None` if it has none.
+    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none.
     pub(crate) checkpoint_agrees: Option<bool>,
     pub(crate) audit: Audit,
 }
 
 impl Snapshot {
-    /// The store at `path` as it is now. No commit may run during this call.
+    /// Takes a snapshot of the store at `path`. No commit may run during this call.
     pub(super) fn take(db: &Database, path: &Path, lease: Arc<()>) -> Result<Self, redb::Error> {
         let txn = db.begin_read()?;
         Ok(Snapshot { journal: Box::new(journal::Content::read(path, &txn)?), txn, lease })
     }
 
-    /// Reads all of it, which takes as long as a start does, and as much memory.
+    /// Reads the whole snapshot, which takes as much time and memory as a start.
     ///
     /// # Errors
-    /// If the disk does not give it, or both copies of what stands beside the cells are damaged.
+    /// If a read fails, or both copies of the checkpoint's metadata are damaged.
     pub(crate) fn examine(self, path: &Path) -> Result<Examined, Failure> {
         let Snapshot { txn, journal, lease } = self;
         guarded(path, || {
             let mut examined = Examined::default();
             let recovered = read(&txn, &journal, &mut examined)?;
-            // The disk is not needed any more.
+            // The replay needs no database, so the writer may close it.
             drop((txn, lease));
             live_again(&mut examined, recovered);
             Ok(examined)
@@ -66,10 +66,10 @@ impl Snapshot {
     }
 }
 
-/// Examines the store at `path`, which no daemon has open. `None` if it is not there.
+/// Examines the store at `path`, which no daemon has open. `None` if it is missing.
 ///
 /// # Errors
-/// If it cannot be read, or is none of this version's.
+/// If it is unreadable or has another format.
 pub(crate) fn examine(path: &Path) -> Result<Option<Examined>, Failure> {
     if !path.exists() {
         return Ok(None);
@@ -123,7 +123,7 @@ fn read(
     Ok(recovered)
 }
 
-/// What stands beside the cells is kept twice, and a start is content with one of them.
+/// Checks both copies of the checkpoint's metadata. A start reads only the first intact one.
 fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
     let mut bad = Vec::new();
     if table.is_empty()? {
@@ -139,7 +139,7 @@ fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
     Ok(bad)
 }
 
-/// What a start makes of it.
+/// Recovers a replica as a start would, and audits it.
 fn live_again(examined: &mut Examined, Recovered { checkpoint, rows, .. }: Recovered) {
     let mut expected = rows.first().map_or(0, |(first, _)| (*first).min(checkpoint.position + 1));
     for (position, _) in &rows {

@@ -1,4 +1,4 @@
-//! Stores that a test damages: a file whose disk fails when the test says so, and rows that it changes.
+//! Fault injection for tests: a file that fails on demand, and direct changes to a database.
 
 use super::database::SafeDatabase;
 use redb::backends::FileBackend;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
-/// Changes a closed database, and makes it if it is not there.
+/// Changes a closed database, and creates it if it is missing.
 pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     let db = Database::create(path).unwrap();
     let txn = db.begin_write().unwrap();
@@ -17,22 +17,22 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     txn.commit().unwrap();
 }
 
-/// What goes wrong. Shared with every database that was opened with it.
+/// The active faults, shared with every database that was opened with them.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// So many reads fail.
+    /// The number of upcoming reads that fail.
     pub(crate) reads: AtomicUsize,
-    /// Writes find no room.
+    /// Writes fail with `StorageFull`.
     pub(crate) is_full: AtomicBool,
-    /// An fsync finds no room.
+    /// An fsync fails with `StorageFull`.
     pub(crate) is_full_at_sync: AtomicBool,
     /// Number of fsyncs.
     pub(crate) syncs: AtomicUsize,
-    /// A write panics, as redb does when pages contradict each other.
+    /// A write panics, as redb does on corrupt pages.
     pub(crate) panics: AtomicBool,
     /// Writes do not return while a test holds this.
     pub(crate) hangs: Mutex<()>,
-    /// How often the file was opened.
+    /// The number of times that the file was opened.
     pub(crate) opened: AtomicUsize,
 }
 
@@ -49,7 +49,7 @@ impl Faults {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
         let file = FileBackend::new(file.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
         let backend = self.wrap(Box::new(file));
-        // Without a cache, so that every read comes to the disk.
+        // Without a cache, so that every read reaches the file.
         redb::Builder::new()
             .set_cache_size(0)
             .create_with_backend(backend)
@@ -57,12 +57,12 @@ impl Faults {
             .map_err(|e| e.to_string())
     }
 
-    /// The same file with these faults.
+    /// Wraps a file so that it has these faults.
     pub(super) fn wrap(self: &Arc<Self>, file: Box<dyn StorageBackend>) -> impl StorageBackend + use<> {
         FaultyFile { file, faults: self.clone() }
     }
 
-    /// How many of the failing reads are still to come.
+    /// The number of reads that will still fail.
     pub(crate) fn reads_left(&self) -> usize {
         self.reads.load(SeqCst)
     }

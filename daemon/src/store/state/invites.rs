@@ -12,30 +12,30 @@ use chinwag_base::{InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
-/// What an invite gives.
+/// The grant that an invite offers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     /// The joiner's role.
     pub(crate) role: Role,
-    /// For how long after the invite's end, in milliseconds; `None` if for ever.
+    /// The grant's duration after the invite's expiry; `None` if it is permanent.
     pub(crate) for_ms: Option<u64>,
 }
 
 impl Offer {
-    /// Membership for ever.
+    /// Permanent membership.
     pub(crate) const MEMBER: Offer = Offer { role: Role::Member, for_ms: None };
 }
 
 /// An open invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OpenInvite {
-    /// What the joiners get.
+    /// The grant for each joiner.
     pub(crate) offer: Offer,
-    /// When it was created, by this node's clock.
+    /// The time of creation, by this node's clock.
     pub(crate) created: WallTime,
     /// The end of its validity, by this node's clock.
     pub(crate) not_after: WallTime,
-    /// How many different keys may redeem it.
+    /// The number of different keys that may redeem it.
     pub(crate) uses: u32,
     /// The keys that have redeemed it.
     pub(crate) bound: Vec<NodeId>,
@@ -102,7 +102,7 @@ pub(super) fn knows(txn: &ReadTransaction, shown: &Shown) -> Result<bool, redb::
     Ok(find(&txn.open_table(INVITES)?, shown)?.is_some())
 }
 
-/// The key that the proof was made with. The book is short, and a proof tells nothing about its key: each row is tried.
+/// The key that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
 fn find(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     shown: &Shown,

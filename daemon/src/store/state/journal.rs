@@ -64,7 +64,7 @@ pub(super) struct Journal {
     path: PathBuf,
     /// Id and length of the file, as it was opened.
     identity: (FileId, u64),
-    /// `None` if the disk had no room for it.
+    /// `None` if the disk had no space for it.
     end_mark: Option<File>,
     content: Content,
 }
@@ -120,7 +120,7 @@ impl Journal {
         &self.content
     }
 
-    /// Appends rows durably, the first one at position `first`. Returns false if there is no room for them, or if the file
+    /// Appends rows durably, the first one at position `first`. Returns false if there is no space for them, or if the file
     /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
     ///
     /// # Errors
@@ -137,7 +137,7 @@ impl Journal {
             return Ok(false);
         }
         if let Err(error) = self.file.write(*end as u64, &block).map_err(redb::Error::from) {
-            // A copy-on-write file system needs room even to overwrite. It may have written all but the padding.
+            // A copy-on-write file system needs space even to overwrite. It may have written all but the padding.
             let mut found = vec![0; block.len()];
             self.file.read(*end as u64, &mut found)?;
             let is_absent = is_for_want_of_room(&error) && Batch::from_block(&found, &[*id]).is_none();
@@ -175,7 +175,7 @@ impl Journal {
         ids.contains(&self.content.id)
     }
 
-    /// The same journal on a disk that fails on demand.
+    /// Wraps the file in a disk that fails on demand.
     #[cfg(test)]
     pub(super) fn with_faults(self, faults: &std::sync::Arc<super::faulty::Faults>) -> Self {
         Journal { file: Box::new(faults.wrap(self.file)), ..self }
@@ -216,7 +216,7 @@ impl Content {
         content
     }
 
-    /// The same with the rows that the end mark counts and the journal lacks.
+    /// Adds the rows that the end mark counts and the journal lacks, as lost.
     fn up_to(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
         if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
             self.lose_rows_before(
@@ -229,7 +229,7 @@ impl Content {
         self
     }
 
-    /// Notes the rows as lost that precede `batch` and weren't found. `damaged` are the bytes in their place.
+    /// Marks the missing rows before `batch` as lost. `damaged` are the bytes in their place.
     fn lose_rows_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
         let lost = usize::from(batch.earlier).saturating_sub(self.rows.len()) as u64;
         for position in batch.first.saturating_sub(lost)..batch.first {

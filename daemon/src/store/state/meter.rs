@@ -1,10 +1,10 @@
-//! How long the disk takes, and how much it is given at once.
+//! Prometheus histograms of commit times and sizes.
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use std::time::Duration;
 
-/// Of all commits since the start. Clones share what they count.
+/// Metrics of all commits since the start. Clones share the histograms.
 #[derive(Debug, Clone)]
 pub(crate) struct Meter {
     seconds: Histogram,
@@ -25,13 +25,13 @@ impl Default for Meter {
 }
 
 impl Meter {
-    /// Notes a commit of so many rows of the log.
+    /// Records a commit of `rows` rows of the log.
     pub(super) fn commit(&self, took: Duration, rows: usize) {
         self.seconds.observe(took.as_secs_f64());
         self.rows.observe(rows as f64);
     }
 
-    /// Notes a commit with a checkpoint in it.
+    /// Records a commit that includes a checkpoint.
     pub(super) fn checkpoint(&self, took: Duration) {
         self.checkpoint_seconds.observe(took.as_secs_f64());
     }

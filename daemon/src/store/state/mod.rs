@@ -1,28 +1,27 @@
-//! The disk: one redb database with a journal, one writer thread, group commit.
+//! The replicated state on disk: a redb database with a journal, and one writer thread with group commit.
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | `format`: version of all of this; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`: its id |
+//! | `meta` | name | `format`: version of the tables and the journal; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`: its id |
 //! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`](chinwag_crdt::Row) of the log |
-//! | `cells` | key, 0, 1, 2 … | both again, and some parts of the key's cell |
-//! | `checkpoint` | name, 0, 1, 2 … | what stands beside the cells, twice: see `tables` |
-//! | `invites` | the secret's key | what the invite gives, and to whom it was given |
+//! | `cells` | key, 0, 1, 2 … | key and index again, and some parts of the key's cell |
+//! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
+//! | `invites` | the secret's key | the invite's role, expiry and joiners |
 //! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
-//! A row is four bytes of CRC-32 and then the encoded value. A commit appends to the log, one fsync for all that waited,
-//! and nothing is acknowledged before it. Cells follow behind, some thousand at once, and then the rows of the log that
-//! nobody needs any more go. So what is read at the start is a state and a short log. An entry that is lost leaves an
-//! explicit gap in the clock, and a lost cell is known by its key: peers fill the one and repair the other.
-//! [`MemoryStore`](chinwag_gossip::MemoryStore) says in a few lines what this must do.
+//! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync, and only then
+//! are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the log, so a start reads the
+//! cells and a short log. A lost entry leaves a gap in the clock, and a lost cell is recorded by its key; peers repair
+//! both. [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
 //! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
 //!
-//! What a batch takes away on a peer's word is saved first, in a file beside the database: see `replaced`.
+//! Values that a state transfer deletes are first saved to a file: see `replaced`.
 //!
-//! A commit that fails is one of two things. If it failed for want of room, and the database can be opened again and
-//! does *not* hold the batch, the batch is known not to have happened: its clients are told, and the daemon goes on.
-//! Anything else is a crash, because after a failed fsync nobody knows what the disk holds.
+//! A failed commit is recoverable only if the disk was full and the reopened database does *not* contain the batch: then
+//! its clients receive an error and the daemon continues. Any other failure ends the process, because the content of the
+//! disk is unknown after a failed fsync.
 
 mod acknowledged;
 mod cells;
@@ -62,7 +61,7 @@ const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
-/// Names in [`META`].
+/// Keys in [`META`].
 const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
@@ -71,21 +70,21 @@ const FORMAT: u64 = 6;
 /// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
 
-/// An open store and what was in it, except for the replicated state: see [`Store::load`].
+/// An open store. [`Store::load`] reads its replicated state.
 #[derive(Debug)]
 pub(crate) struct Opened {
     /// The database, to be handed to [`Jobs::start`].
     pub(crate) store: Store,
-    /// The generation opened for this process, durable already.
+    /// This process's generation, already durable.
     pub(crate) generation: Generation,
 }
 
-/// A row that was set aside.
+/// A damaged row that was moved to the quarantine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BadRow {
-    /// The table that it was in.
+    /// The name of its table.
     pub(crate) table: &'static str,
-    /// Why it was not believed.
+    /// A description of the damage.
     pub(crate) why: String,
 }
 
@@ -97,7 +96,7 @@ pub(crate) struct Store {
     path: PathBuf,
 }
 
-/// Opens the store at `path`, making it if it is not there, and opens a new generation in it.
+/// Opens or creates the store at `path`, and starts a new generation in it.
 ///
 /// # Errors
 /// If it cannot be read or written, is corrupt, or has another format. The file is left as it is.
@@ -119,7 +118,7 @@ pub(crate) fn raise_generation(path: &Path, floor: Generation) -> Result<(), Fai
     open(path, floor.opened(), 0).map(drop)
 }
 
-/// How many live keys the store at `path` holds; none if it is not there. The store must not be open.
+/// The number of live keys in the store at `path`; 0 if it is missing. The store must not be open.
 pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     if !path.exists() {
         return Ok(0);
@@ -127,7 +126,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     guarded(path, || {
         let journal = journal::Content::read(path, &db.begin_read()?)?;
-        // What it would become, and then not: this is a look.
+        // Recovery may write, so the transaction is aborted.
         let txn = db.begin_write()?;
         let state = tables::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
@@ -140,8 +139,8 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     })
 }
 
-/// The last generation opened; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep
-/// the record signed in it, and take every process after the store's replacement for an old one.
+/// The last generation; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep its member
+/// record, and reject all processes after a replacement of the store as outdated.
 fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
     let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
     let is_intact = meta.get(GENERATION_SUM)?.is_some_and(|sum| sum.value() == sum_of(generation));
@@ -195,7 +194,7 @@ impl Opened {
             txn.open_table(ROWS)?;
             txn.open_table(CELLS)?;
         }
-        // Intact rows stay in the journal, so that a start on a full disk needs no room for them.
+        // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
         if journal.content().rows().is_empty() {
             journal.drain(txn, 0)?;
         } else {

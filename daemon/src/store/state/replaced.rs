@@ -1,4 +1,4 @@
-//! Values that whole cells from a peer take away, saved in the data directory before they go.
+//! Backups of the values that a state transfer deletes or overwrites.
 //!
 //! `replaced-DATE.jsonl` has one line a key, in the format of `chinwag export`, so that `chinwag import` writes them again.
 //! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
@@ -20,7 +20,7 @@ use std::time::Duration;
 const PREFIX: &str = "replaced-";
 const SUFFIX: &str = ".jsonl";
 
-/// The name of the file for values that go at `at`.
+/// The name of the file for values that are replaced at `at`.
 pub(crate) fn file_name(at: WallTime) -> String {
     let at = i64::try_from(at.unix_ms()).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
@@ -30,14 +30,14 @@ pub(crate) fn file_name(at: WallTime) -> String {
 #[derive(Debug)]
 pub(super) struct Saved {
     path: PathBuf,
-    /// Where the file ended before.
+    /// The file's length before.
     end: u64,
 }
 
 impl Saved {
     /// Removes the lines again, because the batch has failed: the values are still there, and the next try saves them again.
     pub(super) fn undo(self) {
-        // Lines of values that stay do no harm.
+        // If this fails, the extra lines are harmless.
         let _ = OpenOptions::new().write(true).open(&self.path).and_then(|file| file.set_len(self.end));
     }
 }
@@ -45,7 +45,7 @@ impl Saved {
 /// Saves values in `dir`, durably.
 ///
 /// # Errors
-/// Why they are not saved. Then the files are as they were.
+/// If a write fails or the limit is reached. The files are unchanged then.
 pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<Saved, String> {
     save_within(dir, replaced, now, REPLACED_BYTES_MAX)
 }
@@ -59,7 +59,7 @@ fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64)
     let [room, for_overwritten] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(held));
     let appended = append(&mut file, end, replaced, room, for_overwritten);
     if !matches!(appended, Ok(true)) {
-        // Lines of values that stay. If they cannot be cut off, they do no harm.
+        // The batch will not be committed. If this fails, the extra lines are harmless.
         let _ = file.set_len(end);
     }
     if !appended.map_err(failed)? {
@@ -74,8 +74,8 @@ fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64)
     Ok(Saved { path, end })
 }
 
-/// Appends lines after `end`. False if those of deleted values take more than `room`; overwritten values without room are
-/// left out.
+/// Appends lines at offset `end`. Returns false if the deleted values exceed `budget`. Overwritten values beyond
+/// `overwritten_budget` are skipped.
 fn append(
     file: &mut File,
     end: u64,
@@ -109,7 +109,7 @@ fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
     cell_of(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
 }
 
-/// Where the last whole line ends. A crash may have left a part of one, which nothing relies on.
+/// The offset after the last complete line. A crash may have left a partial line, whose batch was never committed.
 fn end_of_lines(file: &mut File) -> std::io::Result<u64> {
     let mut end = file.metadata()?.len();
     let mut block = [0; 4_096];

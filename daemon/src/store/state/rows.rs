@@ -5,7 +5,7 @@ use chinwag_base::limits::ROW_BYTES_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A value that is kept in a row.
+/// A value that is stored with a checksum.
 pub(crate) trait Row: Serialize + DeserializeOwned {
     fn to_row(&self) -> Vec<u8> {
         to_row(self)
@@ -24,7 +24,7 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
 
 impl<T: Serialize + DeserializeOwned> Row for T {}
 
-/// The row of a value.
+/// Encodes a value with its checksum.
 pub(crate) fn to_row(value: &impl Serialize) -> Vec<u8> {
     let body = codec::encode(value);
     let mut row = Vec::with_capacity(4 + body.len());

@@ -14,32 +14,31 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// What the driver hears from the disk.
+/// An event from the writer thread to the driver.
 #[derive(Debug)]
 pub(crate) enum Stored {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is known not to be on the disk, and why.
+    /// The batch is certainly not on disk; with the error.
     Failed(BatchId, String),
-    /// What the batch takes away could not be saved, so the batch is not on the disk; and why.
+    /// The batch was not committed, because the values that it deletes could not be saved; with the error.
     NotSaved(BatchId, String),
     /// The checkpoint is durable.
     Checkpointed,
-    /// The checkpoint is known not to be on the disk, and why.
+    /// The checkpoint is certainly not on disk; with the error.
     CheckpointFailed(String),
-    /// The store as of a commit: of everything before this word, and of nothing after it.
+    /// A snapshot that includes exactly the commits reported before this event.
     Snapshot(Result<Snapshot, String>),
-    /// The disk has taken a row that was written to see whether it does, or has refused it for this reason.
+    /// The result of a test write.
     Probed(Result<(), String>),
-    /// Nobody knows what the disk holds. The process must end.
+    /// The content of the disk is unknown. The process must exit.
     Broken(String),
 }
 
 /// A handle on the writer thread.
 ///
-/// What waits for the thread is bounded without a bound on the channel: the node has one batch at the disk at a time,
-/// evictions are bounded by the roll, and invites are limited by the API's queue and by the
-/// strangers that are let into the admission exchange.
+/// The channel needs no bound of its own: the node has one batch in flight, evictions are bounded by the access list, and
+/// invite jobs by the API's queue and the limit on concurrent admissions.
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     jobs: Sender<Job>,
@@ -73,14 +72,14 @@ pub(super) enum Job {
         secret: Secret,
         invite: OpenInvite,
         now: WallTime,
-        /// Whether there was room for it. Noted by the transaction.
+        /// Set by the transaction: false if too many invites are open.
         added: bool,
         reply: oneshot::Sender<Result<bool, String>>,
     },
     Redeem {
         shown: Shown,
         now: WallTime,
-        /// Noted by the transaction.
+        /// Set by the transaction.
         redeemed: Redeemed,
         reply: oneshot::Sender<Result<Redeemed, String>>,
     },
@@ -97,7 +96,7 @@ impl Job {
     }
 }
 
-/// The jobs of a [`Storage`], which wait until its store is loaded.
+/// The queue of a [`Storage`] whose writer thread has not started, because the store is still loading.
 pub(crate) struct Jobs {
     queue: Receiver<Job>,
     stored: mpsc::UnboundedSender<Stored>,
@@ -117,19 +116,19 @@ impl Jobs {
 }
 
 impl Storage {
-    /// A handle on a writer thread that is yet to start, and that will report to `stored`.
+    /// Creates a handle that queues jobs until [`Jobs::start`]. The thread will report to `stored`.
     pub(crate) fn new(stored: mpsc::UnboundedSender<Stored>) -> (Self, Jobs) {
         let ((jobs, queue), (meter, progress)) = (channel(), Default::default());
         let storage = Storage { jobs, meter, progress };
         (storage.clone(), Jobs { queue, stored, storage })
     }
 
-    /// How the writer thread gets on.
+    /// The writer thread's progress, for the health check.
     pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// Has a row written if the disk has had nothing to do for a while: only a write shows that it takes writes. The answer
+    /// Requests a test write if the thread has been idle for a while: only a write proves that the disk works. The result
     /// is a [`Stored`].
     pub(crate) fn probe(&self) {
         if self.progress.idle().is_some_and(|idle| idle.as_millis() as u64 >= DISK_PROBE_MS) {
@@ -137,18 +136,17 @@ impl Storage {
         }
     }
 
-    /// What the disk takes.
+    /// The histograms of commit times and sizes.
     pub(crate) fn meter(&self) -> &Meter {
         &self.meter
     }
 
-    /// Makes rows of the log durable, the first of them at position `first`, after having saved what they take away. The
-    /// answer is a [`Stored`].
+    /// Saves the `replaced` values, then appends `rows` to the log from position `first`. The result is a [`Stored`].
     pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
         self.send(Job::Commit { batch, first, rows, replaced });
     }
 
-    /// Writes a checkpoint down; rows up to `cut` that are in it go. The answer is a [`Stored`].
+    /// Writes a checkpoint, and deletes the rows that it covers, up to `cut`. The result is a [`Stored`].
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }
@@ -158,23 +156,23 @@ impl Storage {
         self.send(Job::Acknowledged(clocks));
     }
 
-    /// Shows the store as it is. The answer is a [`Stored`], in its order among the others.
+    /// Takes a read snapshot. The result is a [`Stored`], ordered with those of commits.
     pub(crate) fn snapshot(&self) {
         self.send(Job::Snapshot);
     }
 
-    /// Drops rows up to `cut` that are in the checkpoint, and gives back what room the file does not need, after all
-    /// that was asked for before. Commits wait meanwhile.
+    /// Deletes the rows that the checkpoint covers, up to `cut`, and shrinks the file, which redb never does by itself.
+    /// Runs after all earlier jobs, and blocks later ones.
     pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
         self.send(Job::Compact { cut, reply });
     }
 
-    /// Ends all open invites. If the disk refuses, they end with the next transaction, before any is redeemed.
+    /// Revokes all open invites. If the write fails, the next transaction revokes them before it redeems any.
     pub(crate) fn end_invites(&self) {
         self.send(Job::EndInvites);
     }
 
-    /// Waits until the end of the invites is durable.
+    /// Waits until the revocation of the invites is durable.
     ///
     /// # Errors
     /// If the disk refuses.
@@ -184,7 +182,7 @@ impl Storage {
         answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
-    /// Opens an invite. `Ok(false)`: too many are open.
+    /// Stores an invite. Returns false if too many are open.
     ///
     /// # Errors
     /// If the disk refuses; the invite is not open then.
@@ -209,22 +207,22 @@ impl Storage {
         answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
-    /// Ends the writer thread once it has done all that it was given. What comes later is refused.
+    /// Stops the writer thread after the queued jobs. Later jobs are refused.
     pub(crate) fn close(&self) {
         self.send(Job::Close);
     }
 
     fn send(&self, job: Job) {
-        // The thread is gone only after it has reported `Broken`, and then the process is ending.
+        // The thread exits early only after it has reported `Broken`, which ends the process.
         let _ = self.jobs.send(job);
     }
 }
 
-/// What a compaction came to.
+/// The result of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Compacted {
-    /// Bytes of the file before.
+    /// The file's size in bytes before.
     pub(crate) before: u64,
-    /// And after.
+    /// The file's size in bytes after.
     pub(crate) after: u64,
 }

@@ -1,8 +1,8 @@
-//! The replicated state on disk: rows of the log, and the checkpoint that they follow.
+//! The tables of the replicated state: the checkpoint, and the log that follows it.
 //!
-//! What must not be lost with one bad sector is small and is kept twice: the clock, the notes on doomed dots, and the
-//! rest of what stands beside the cells. A damaged cell is known to be, by its key, and peers repair it; a damaged row of
-//! the log becomes [`Row::Lost`], so that whatever depends on it is known to be incomplete.
+//! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to survive a bad
+//! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
+//! which marks the state as incomplete.
 
 use super::cells::{BadPiece, Pieces, Scanned, scan};
 use super::database::ReadError;
@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What a checkpoint is besides its lists and cells.
+/// The fixed-size part of a checkpoint.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Head {
     position: u64,
@@ -25,11 +25,11 @@ struct Head {
     unsettled: bool,
 }
 
-/// Notes and keys in one piece.
+/// Pending removals or damaged keys per row.
 const NOTES_PER_PIECE: usize = 1_024;
 /// Bytes of a cell's parts in one piece, unless a part alone has more.
 const PIECE_BYTES: usize = 128 * 1024;
-/// The copies of what is kept twice.
+/// The key prefixes of the two copies of the metadata.
 pub(super) const COPIES: [&str; 2] = ["", "copy of "];
 
 const HEAD: &str = "head";
@@ -37,7 +37,7 @@ const CLOCK: &str = "clock";
 const PROMISED: &str = "promised";
 const DOOMED: &str = "doomed";
 const DAMAGED: &str = "damaged";
-/// Left out after a cell was lost.
+/// Omitted after a cell was lost.
 const DIGEST: &str = "digest";
 
 /// Appends rows to the log.
@@ -52,7 +52,7 @@ pub(super) fn append<'a>(
     Ok(())
 }
 
-/// Writes a checkpoint down, in place of the one before; rows up to `cut` that are in it go.
+/// Replaces the checkpoint, and deletes the rows of the log that it covers, up to `cut`.
 pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -> Result<(), redb::Error> {
     let mut cells = txn.open_table(CELLS)?;
     for (key, parts) in &checkpoint.cells {
@@ -102,7 +102,7 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     Ok(())
 }
 
-/// Rows of the log up to `cut` that are in the checkpoint go.
+/// Deletes the rows of the log that the checkpoint covers, up to `cut`.
 pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     let head = txn.open_table(CHECKPOINT)?.get((HEAD, 0))?.map(|row| Head::from_row(row.value()));
     // Without a head that can be read, every row may be needed.
@@ -111,7 +111,7 @@ pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Items in pieces that fit a row.
+/// Groups items into pieces of about [`PIECE_BYTES`].
 fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
     let mut room = 0;
@@ -141,16 +141,16 @@ pub(super) fn read(
     let known = head.damaged.len();
     let cells = read_cells(txn, &mut head.damaged, bad_rows)?;
     if head.damaged.len() > known {
-        // It was that of more than is left.
+        // The digest included the lost cells.
         head.digest = None;
-        // In the transaction that takes the damaged rows away: nobody would know of them any more.
+        // The damaged keys are recorded in the transaction that removes their rows, or a crash would forget them.
         write(txn, &head, 0)?;
     }
     let rows = read_log(txn, journal, bad_rows)?;
     Ok(Recovered { checkpoint: head.with(cells), rows, acknowledged: super::acknowledged::read(txn)? })
 }
 
-/// What stands beside the cells, without any: the first copy that is whole.
+/// The checkpoint without its cells, from the first intact copy.
 pub(super) fn read_head(table: &impl Pieces) -> Result<Checkpoint, ReadError> {
     if table.first()?.is_none() {
         return Ok(Checkpoint::default());
@@ -225,7 +225,7 @@ fn read_cells(
 
 pub(super) const OUT_OF_PLACE: &str = "the row stands in another one's place";
 
-/// A row of the log that is not believed: its position, the row, and why.
+/// A damaged row of the log: its position, its bytes, and a description of the damage.
 pub(super) type BadLogRow = (u64, Vec<u8>, String);
 pub(super) type Log = Vec<(u64, Row)>;
 
@@ -246,7 +246,7 @@ fn read_log(
     Ok(rows)
 }
 
-/// Every row of the log, in place of damaged ones [`Row::Lost`]; and the damaged ones.
+/// Returns all rows of the log, with [`Row::Lost`] for each damaged one, and the list of damaged rows.
 pub(super) fn scan_log(
     table: &impl ReadableTable<u64, &'static [u8]>,
     journal: &journal::Content,

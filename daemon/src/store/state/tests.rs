@@ -1,4 +1,4 @@
-//! What the disk may do to us, and what must come of it.
+//! Recovery of the store after restarts, damage and disk errors.
 
 use super::faulty::{Faults, alter};
 use super::*;
@@ -44,7 +44,7 @@ pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, F
     Ok(Loaded { store, generation, state, bad_rows })
 }
 
-/// A store on a disk that fails when it is told to.
+/// A store on a disk that fails on demand.
 pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> Store {
     let mut store = open(path, NOW, 2).unwrap().store;
     store.db.close();
@@ -180,7 +180,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
     assert!(open(&other, NOW, 1).unwrap_err().to_string().contains("not one of chinwag's"));
 }
 
-/// Bytes flipped anywhere in the file: an error or fewer entries, but never a panic and never a wrong entry.
+/// Corruption gives an error or fewer entries, but never a panic or a wrong entry.
 #[tokio::test]
 async fn flipped_bytes_are_noticed() {
     let (dir, path) = place();
@@ -209,7 +209,7 @@ async fn flipped_bytes_are_noticed() {
     assert!(refused + lost > 0, "the damage was real");
 }
 
-/// Damage in what redb notes of free pages shows only when a page is wanted. Whoever waits for the commit is told.
+/// Damage in redb's list of free pages shows only when a write allocates one.
 #[tokio::test]
 async fn a_write_that_meets_pages_that_contradict_each_other_ends_the_process_with_a_word() {
     let (_dir, path) = place();
@@ -269,7 +269,7 @@ async fn an_invite_is_redeemed_once_but_repeated_for_the_same_key() {
     }
 }
 
-/// A replica with all that a checkpoint may have: every kind of part, a cell that needs many pieces, floors, notes, a session.
+/// A replica that uses every field of a checkpoint, and has a cell of many pieces.
 pub(super) fn rich() -> Replica {
     let me = |n| ReplicaId { node: node(n), generation: Generation::new(7) };
     let (mut one, mut other) = (Replica::new(me(1)), Replica::new(me(2)));
@@ -301,7 +301,7 @@ pub(super) fn rich() -> Replica {
     one
 }
 
-/// Writes a checkpoint down, and says how the store answered.
+/// Writes a checkpoint, and returns the writer's event.
 async fn check(store: Store, checkpoint: Checkpoint, cut: u64) -> Stored {
     let (storage, thread, mut stored) = start(store);
     storage.checkpoint(Box::new(checkpoint), cut);
@@ -311,7 +311,7 @@ async fn check(store: Store, checkpoint: Checkpoint, cut: u64) -> Stored {
     answer
 }
 
-/// The clock is read again, from the rows that promise it and from the checkpoint.
+/// The clock is stored both in the log and in the checkpoint.
 #[tokio::test]
 async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
     let (_dir, path) = place();
@@ -340,7 +340,7 @@ async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
     assert!(opened.state.checkpoint.session.unwrap().clock == clock);
 }
 
-/// The store does what the reference in memory does.
+/// Compares the store with `MemoryStore`.
 #[tokio::test]
 async fn a_checkpoint_is_read_as_it_was_written() {
     let (_dir, path) = place();
@@ -360,7 +360,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     assert_eq!(opened.state, memory.read());
     assert_eq!(opened.state.rows.first().map(|(at, _)| *at), Some(13), "the rows before are needed no more");
 
-    // What goes leaves nothing behind, a large cell none of its pieces.
+    // Deleting a large cell deletes all its pieces.
     for k in ["many", "small"] {
         replica.stage_local(&[Op::Delete { key: k.parse().unwrap(), kind: None }], NOW).unwrap();
         replica.commit();
@@ -376,7 +376,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     assert_eq!((again.digest(), again.len()), (replica.digest(), replica.len()));
 }
 
-/// Changes a row of a table of pieces.
+/// Flips a bit in one row.
 fn spoil(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32)) {
     alter(path, |txn| {
         let mut table = txn.open_table(table).unwrap();
@@ -386,8 +386,7 @@ fn spoil(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32
     });
 }
 
-/// One piece of a cell, and the first copy of what stands beside the cells: the key is known to be damaged, and stays so
-/// until it is repaired; nothing else is lost.
+/// Corrupts one piece of a cell and the first copy of the metadata. Only that cell is lost.
 #[tokio::test]
 async fn a_damaged_cell_is_known_and_what_is_kept_twice_survives() {
     let (_dir, path) = place();
@@ -403,7 +402,7 @@ async fn a_damaged_cell_is_known_and_what_is_kept_twice_survives() {
         assert_eq!((state.position, &state.clock), (whole.position, &whole.clock));
         let damaged: Vec<&str> = state.damaged.iter().map(|key| key.as_str()).collect();
         let kept = state.cells.iter().filter(|(key, _)| whole.cells.iter().any(|(k, _)| k == *key)).count();
-        // It is told once, and known from then on, even if the process ends at once.
+        // The row is reported once, and the key stays marked after a restart.
         assert_eq!((damaged, opened.bad_rows.len()), (vec!["many"], usize::from(generation == 2)));
         assert_eq!(kept, 4, "count, large, reset and small");
     }
@@ -413,7 +412,6 @@ async fn a_damaged_cell_is_known_and_what_is_kept_twice_survives() {
     assert!(error.to_string().contains("damaged in two places"), "{error}");
 }
 
-/// A row that stands in another's place is believed in neither.
 #[tokio::test]
 async fn a_cell_under_another_key_is_not_believed() {
     let (_dir, path) = place();
@@ -428,8 +426,7 @@ async fn a_cell_under_another_key_is_not_believed() {
     assert_eq!(damaged, ["small", "smell"]);
 }
 
-/// More rows than a thread takes at a time, cells of several rows and fields among them: the same state, whoever read
-/// what of it; and what is damaged anywhere is told once, and left out whole.
+/// The store has several batches of rows, with multi-row cells and map fields among them.
 #[tokio::test]
 async fn a_large_store_is_read_by_several_threads() {
     let (_dir, path) = place();
@@ -502,7 +499,6 @@ fn a_damaged_generation_is_not_continued() {
     }
 }
 
-/// A checkpoint for which there is no room is known not to have happened, and the log goes on.
 #[tokio::test]
 async fn a_checkpoint_without_room_changes_nothing() {
     let (_dir, path) = place();
@@ -526,7 +522,6 @@ async fn snapshot(store: Store) -> (Snapshot, std::thread::JoinHandle<()>) {
     }
 }
 
-/// What a check reads is what a start would make of it, and nothing is changed by looking.
 #[tokio::test]
 async fn an_examination_finds_what_a_start_would() {
     let (_dir, path) = place();
@@ -559,7 +554,6 @@ async fn an_examination_finds_what_a_start_would() {
     assert_eq!((after.bad.len(), after.counts.unrepaired, after.counts.quarantined_rows), (0, 1, 1));
 }
 
-/// A row that is gone without a trace is missed, in the log and among the cells.
 #[tokio::test]
 async fn rows_that_are_gone_are_missed() {
     let (_dir, path) = place();
@@ -618,7 +612,7 @@ async fn a_compaction_gives_room_back_and_loses_nothing() {
     assert_eq!((found.counts.keys, found.counts.log_rows), (5, 5), "rows that are in no checkpoint are kept");
 }
 
-/// Such a store with a checkpoint, its writer running.
+/// A running writer on a faulty disk that has a checkpoint.
 async fn on_a_faulty_disk(
     path: &Path,
     faults: &Arc<Faults>,
@@ -648,7 +642,6 @@ async fn a_compaction_without_room_loses_nothing_and_the_store_goes_on() {
     assert_eq!(found.counts.log_rows, 3);
 }
 
-/// A disk that does not give the rows is told of, and so is a store whose pages contradict each other.
 #[tokio::test]
 async fn an_examination_of_a_disk_that_fails_is_an_error_and_no_finding() {
     let (_dir, path) = place();

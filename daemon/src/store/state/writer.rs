@@ -18,7 +18,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// How often it is looked whether everybody who reads a snapshot has done so.
+/// The polling interval while waiting for snapshots to be dropped.
 const READERS_EVERY: Duration = Duration::from_millis(5);
 
 pub(super) struct Writer {
@@ -26,7 +26,7 @@ pub(super) struct Writer {
     stored: mpsc::UnboundedSender<Stored>,
     /// Whether the disk has refused a [`Job::EndInvites`].
     must_end_invites: bool,
-    /// Held by everybody who reads a snapshot.
+    /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
     lease: Arc<()>,
     meter: Meter,
     progress: Progress,
@@ -60,8 +60,7 @@ impl Writer {
             if jobs.is_empty() {
                 continue;
             }
-            // redb answers pages that contradict each other with a panic. Damage that no row shows, in what it notes of
-            // free pages, is met only now.
+            // redb panics on corrupt pages. Damage in its list of free pages first shows during a write.
             self.progress.begin(COMMIT_STUCK_MS);
             let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved)))
                 .unwrap_or_else(|_panic| Err("the pages of the store contradict each other".into()));
@@ -77,16 +76,16 @@ impl Writer {
         self.wait_for_readers();
     }
 
-    /// Does what comes before the commit, and returns the job if it needs one.
+    /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
     fn prepare(&self, job: Job, all_saved: &mut Vec<Saved>) -> Option<Job> {
         match job {
-            // Without a commit: strangers must not make the disk work.
+            // An unauthenticated peer must not be able to cause an fsync.
             Job::Redeem { shown, reply, .. } if matches!(self.knows(&shown), Ok(false)) => {
                 let _ = reply.send(Ok(Redeemed::Unknown));
             }
-            // As of all that has been answered, and of nothing that has not.
+            // Taken between commits, so it includes exactly the reported ones.
             Job::Snapshot => drop(self.stored.send(Stored::Snapshot(self.show()))),
-            // Values that a batch replaces on a peer's word are saved first.
+            // Values that a state transfer replaces are saved first.
             Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
                 self.progress.begin(COMMIT_STUCK_MS);
                 let saved = replaced::save(self.dir(), replaced, clock::wall());
@@ -112,7 +111,7 @@ impl Writer {
         invites::knows(&self.store.db.begin_read()?, shown)
     }
 
-    /// Does all `jobs` and answers them. An error means that the disk cannot be trusted any more.
+    /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
     fn write(&mut self, jobs: Vec<Job>, saved: Vec<Saved>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
@@ -175,7 +174,7 @@ impl Writer {
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
     /// says why that certainly didn't happen.
     ///
-    /// That is certain only if a transaction failed for want of room, and the reopened database still has the journal's id,
+    /// That is certain only if a transaction failed on a full disk, and the reopened database still has the journal's id,
     /// which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync above all, what
     /// can be read back proves nothing about what a power cut would leave.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
@@ -219,7 +218,7 @@ impl Writer {
         }
     }
 
-    /// redb refuses everything after an I/O error until the file is opened again, which also shows what it holds.
+    /// Reopens the database: after an I/O error redb refuses all calls until then.
     fn reopen(&mut self, why: &str) -> Result<(), String> {
         self.wait_for_readers();
         // The file is locked as long as it is open.
@@ -237,17 +236,17 @@ impl Writer {
         Snapshot::take(&self.store.db, &self.store.path, self.lease.clone()).map_err(|e| e.to_string())
     }
 
-    /// A file is locked as long as anybody reads it. To read all of it takes seconds at most.
+    /// A snapshot keeps the file locked. Reading one takes seconds at most.
     fn wait_for_readers(&self) {
         while Arc::strong_count(&self.lease) > 1 {
             std::thread::sleep(READERS_EVERY);
         }
     }
 
-    /// Compacts the file. The inner error says why that could not be done, and nothing has changed.
+    /// Compacts the file. The inner error means that it failed without losing data.
     ///
     /// # Errors
-    /// The disk cannot be trusted any more.
+    /// If the content of the disk is unknown.
     fn compact(&mut self, cut: u64) -> Result<Result<Compacted, String>, String> {
         if Arc::strong_count(&self.lease) > 1 {
             return Ok(Err("somebody is reading it: a check is under way".into()));
@@ -275,7 +274,7 @@ impl Writer {
         match self.store.db.compact() {
             Ok(_) => Ok(()),
             Err(CompactionError::Storage(error)) => Err(error.into()),
-            // Nobody but this thread writes, there are no savepoints, and readers have been asked for.
+            // Unreachable: only this thread writes, there are no savepoints, and `compact` has checked for readers.
             Err(other) => Err(redb::StorageError::Corrupted(other.to_string()).into()),
         }
     }
