@@ -6,7 +6,7 @@
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
 use crate::store::members;
 use crate::store::state::OpenInvite;
-use crate::store::state::rows::Row;
+use crate::store::state::rows::Checksummed as _;
 use chinwag_api::{Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
 use std::path::Path;

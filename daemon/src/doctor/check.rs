@@ -4,7 +4,7 @@ use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::snapshots;
 use crate::store::data_dir::DataDir;
 use crate::store::dht::{self, ExaminedRecords};
-use crate::store::state::{self, Examined};
+use crate::store::state::{self, ExaminedStore};
 use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use std::path::Path;
 
@@ -65,7 +65,7 @@ pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Fai
 fn report_running(
     name: String,
     dir: &Path,
-    examined: Examined,
+    examined: ExaminedStore,
     dht: RecordsResult,
     live: ReplicaSummary,
 ) -> Check {
@@ -79,7 +79,7 @@ type RecordsResult = Result<ExaminedRecords, String>;
 fn report(
     name: Option<String>,
     dir: &Path,
-    examined: Examined,
+    examined: ExaminedStore,
     dht: Option<RecordsResult>,
     live: Finding,
 ) -> Check {
@@ -153,7 +153,7 @@ fn list_first(items: &[String], more: usize) -> String {
     }
 }
 
-fn rows(examined: &Examined) -> Finding {
+fn rows(examined: &ExaminedStore) -> Finding {
     let rows = &examined.counts;
     let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
     if examined.bad.is_empty() {
@@ -164,7 +164,7 @@ fn rows(examined: &Examined) -> Finding {
     Finding::bad("rows", message, RESTART_HINT)
 }
 
-fn log(examined: &Examined) -> Finding {
+fn log(examined: &ExaminedStore) -> Finding {
     let gaps: Vec<String> = examined
         .gaps
         .iter()
@@ -180,7 +180,7 @@ fn log(examined: &Examined) -> Finding {
     Finding::bad("log", format!("rows are missing at position {}", list_first(&gaps, 0)), RESYNC_HINT)
 }
 
-fn cells(examined: &Examined) -> Finding {
+fn cells(examined: &ExaminedStore) -> Finding {
     let audit = &examined.audit;
     let faults: Vec<String> = audit.faults.iter().map(ToString::to_string).collect();
     if !faults.is_empty() {
@@ -200,7 +200,7 @@ fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
-fn unrepaired(examined: &Examined) -> Option<Finding> {
+fn unrepaired(examined: &ExaminedStore) -> Option<Finding> {
     let unrepaired = examined.counts.unrepaired;
     (unrepaired > 0).then(|| {
         let message =
@@ -214,7 +214,7 @@ fn unrepaired(examined: &Examined) -> Option<Finding> {
 }
 
 /// Compares the store with the replica in memory, at the same commit.
-fn compare(examined: &Examined, live: ReplicaSummary) -> Finding {
+fn compare(examined: &ExaminedStore, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
     let (live_digest, live_clock) = (live.state, live.clock);
     let live_keys = live.keys as u64;
@@ -244,15 +244,18 @@ mod tests {
     use chinwag_base::Digest;
     use chinwag_crdt::{Audit, Fault};
 
-    fn healthy_store() -> Examined {
-        Examined { counts: CheckedStore { position: 3, keys: 1, ..Default::default() }, ..Default::default() }
+    fn healthy_store() -> ExaminedStore {
+        ExaminedStore {
+            counts: CheckedStore { position: 3, keys: 1, ..Default::default() },
+            ..Default::default()
+        }
     }
 
     fn live() -> ReplicaSummary {
         ReplicaSummary { position: 3, clock: Digest::EMPTY, state: Digest::EMPTY, keys: 1 }
     }
 
-    fn check(examined: Examined, live: ReplicaSummary) -> (bool, Vec<(String, CheckStatus)>) {
+    fn check(examined: ExaminedStore, live: ReplicaSummary) -> (bool, Vec<(String, CheckStatus)>) {
         let check =
             report_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
         assert!(check.findings.iter().all(|f| !f.status.needs_action() || !f.tries.is_empty()));
@@ -271,25 +274,25 @@ mod tests {
 
     #[test]
     fn each_mismatch_is_reported() {
-        let bad = |examined: Examined, live: ReplicaSummary, finding: (String, CheckStatus)| {
+        let bad = |examined: ExaminedStore, live: ReplicaSummary, finding: (String, CheckStatus)| {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
         };
         bad(
-            Examined { bad: vec!["k: wrong".into()], ..healthy_store() },
+            ExaminedStore { bad: vec!["k: wrong".into()], ..healthy_store() },
             live(),
             finding("rows", CheckStatus::Bad),
         );
-        bad(Examined { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", CheckStatus::Bad));
+        bad(ExaminedStore { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", CheckStatus::Bad));
         let counts = CheckedStore { unrepaired: 1, ..healthy_store().counts };
-        bad(Examined { counts, ..healthy_store() }, live(), finding("repair", CheckStatus::Warning));
+        bad(ExaminedStore { counts, ..healthy_store() }, live(), finding("repair", CheckStatus::Warning));
         bad(
-            Examined { checkpoint_agrees: Some(false), ..healthy_store() },
+            ExaminedStore { checkpoint_agrees: Some(false), ..healthy_store() },
             live(),
             finding("cells", CheckStatus::Bad),
         );
         let audit = Audit { faults: vec![Fault::Clock], ..healthy_store().audit };
-        bad(Examined { audit, ..healthy_store() }, live(), finding("cells", CheckStatus::Bad));
+        bad(ExaminedStore { audit, ..healthy_store() }, live(), finding("cells", CheckStatus::Bad));
         bad(healthy_store(), ReplicaSummary { position: 4, ..live() }, finding("live", CheckStatus::Bad));
         bad(healthy_store(), ReplicaSummary { keys: 2, ..live() }, finding("live", CheckStatus::Bad));
         bad(

@@ -5,7 +5,7 @@ use crate::events::LogEvent;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::members;
-use crate::store::state::{Offer, Redeemed, Shown, Storage};
+use crate::store::state::{JoinerProof, Offer, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{
@@ -139,7 +139,7 @@ impl Admission for Authorizer {
             Proof::Invite(proof) => proof,
         };
         let authorizer = self.clone();
-        let presented = Shown { proof, joiner: peer, inviter: self.keypair.id() };
+        let presented = JoinerProof { proof, joiner: peer, inviter: self.keypair.id() };
         async move {
             if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
@@ -151,15 +151,15 @@ impl Admission for Authorizer {
                 RefusalReason::Busy
             })?;
             match redeemed {
-                Redeemed::Admitted(Offer { role, for_ms }, end, proof) => {
+                RedeemOutcome::Admitted(Offer { role, for_ms }, end, proof) => {
                     // The grant's term counts from the invite's expiry, so redeeming it again doesn't extend it.
                     let until = for_ms.map(|ms| end.plus_ms(ms));
                     let grant = authorizer.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
                     Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))
                 }
-                Redeemed::Unknown => Err(RefusalReason::InviteUnknown),
-                Redeemed::Expired => Err(RefusalReason::InviteExpired),
-                Redeemed::Used => Err(RefusalReason::InviteUsed),
+                RedeemOutcome::Unknown => Err(RefusalReason::InviteUnknown),
+                RedeemOutcome::Expired => Err(RefusalReason::InviteExpired),
+                RedeemOutcome::Used => Err(RefusalReason::InviteUsed),
             }
         }
         .boxed()

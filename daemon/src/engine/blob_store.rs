@@ -96,7 +96,7 @@ impl OverlayBlobStore {
 }
 
 /// The record, unless it is corrupt or has expired.
-fn verified((entry, blob): crate::store::dht::Kept, key: &RecordKey) -> Option<Record> {
+fn verified((entry, blob): crate::store::dht::StoredRecord, key: &RecordKey) -> Option<Record> {
     let record = entry.to_record(blob).filter(|record| record.key == *key)?;
     record.validate(clock::wall()).ok().map(ValidRecord::into_record)
 }

@@ -30,7 +30,7 @@ use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
 use crate::store::dht::{self as records, RecordStorage};
 use crate::store::members::MembersWriter;
-use crate::store::state::{self as storage, Jobs, Offer, OpenInvite, Opened, Storage, Store};
+use crate::store::state::{self as storage, Offer, OpenInvite, Opened, PendingWriter, Storage, Store};
 use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
@@ -234,7 +234,7 @@ impl Engine {
     async fn recover(
         &self,
         mut store: Store,
-        jobs: Jobs,
+        jobs: PendingWriter,
         build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
     ) -> Result<(), Failure> {
         let load = move || store.load().map(|(state, bad_rows)| (store, Box::new(build(state)), bad_rows));

@@ -28,7 +28,7 @@ const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 pub(super) async fn metrics(state: Daemon) -> ApiResult {
     let engine = state.engine().await?;
     let gauges = engine.gauges();
-    let meter = engine.storage().meter().clone();
+    let meter = engine.storage().metrics().clone();
     let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
     let uptime = state.uptime();
     let render = move |node: &Node, reporter: &Reporter, now: Moment| {

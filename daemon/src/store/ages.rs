@@ -4,7 +4,7 @@
 //! it is outdated, damaged or missing, ages are too low, which only delays deletions.
 
 use crate::store::state::replaced::FileAges;
-use crate::store::state::rows::{Row as _, to_row};
+use crate::store::state::rows::{Checksummed as _, to_row};
 use chinwag_base::Moment;
 use chinwag_node::Ages;
 use chinwag_os::fs::{open_private, replace};

@@ -38,12 +38,12 @@ pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembe
             return Err(Failure::new(Kind::Storage, message).because(error.to_string()));
         }
     }
-    let (of, members) = decode(&bytes).map_err(|why| {
+    let (stored_overlay, members) = decode(&bytes).map_err(|why| {
         Failure::new(Kind::Storage, format!("{} is damaged", path.display())).because(why).hint(
             "rename it and start again: another member sends the list, and until then evicted machines can connect",
         )
     })?;
-    Ok((of == overlay).then_some(members))
+    Ok((stored_overlay == overlay).then_some(members))
 }
 
 /// Replaces the file durably.
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_changed_file_is_an_error_and_never_an_empty_list() {
+    fn a_truncated_or_corrupt_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("members");
         assert_eq!(read(&path, overlay()), Ok(None));

@@ -47,10 +47,10 @@ pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'s
 pub(crate) fn while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";
-    let trouble =
+    let problem =
         |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));
     if data_dir.is_deleted() {
-        return trouble("the data directory was deleted", "the keys and the membership are lost", EXPORT);
+        return problem("the data directory was deleted", "the keys and the membership are lost", EXPORT);
     }
     let files = [
         (data_dir.store_path(), "the keys are lost here", EXPORT),
@@ -67,7 +67,7 @@ pub(crate) fn while_running(data_dir: &DataDir, is_member: bool) -> Option<(Stri
     ];
     let credentials = credentials.into_iter().filter(|_| is_member);
     let (path, lost, hint) = files.into_iter().chain(credentials).find(|(path, ..)| is_lost(path))?;
-    trouble(&format!("{} was deleted or emptied", path.display()), lost, hint)
+    problem(&format!("{} was deleted or emptied", path.display()), lost, hint)
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_names_each_lost_database() {
+    fn at_start_reports_each_lost_database() {
         for file in &FILES[..3] {
             let (_dir, data_dir) = data_dir();
             let path = data_dir.path().join(file);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_member_without_its_grant_is_not_taken_for_a_new_daemon() {
+    fn at_start_reports_the_missing_credentials_of_a_former_member() {
         let (_dir, data_dir) = data_dir();
         let [(path, _)] = &at_start(&data_dir, false)[..] else { panic!("one file") };
         assert!(path.ends_with("overlay.toml"));
@@ -109,7 +109,7 @@ mod tests {
 
     /// A lost journal needs no attention: commits go to the database instead.
     #[test]
-    fn a_running_daemon_names_each_lost_file() {
+    fn while_running_reports_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {
             let (_dir, data_dir) = data_dir();
             let is_named = || while_running(&data_dir, true).unwrap().0.contains(file);

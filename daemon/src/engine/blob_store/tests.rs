@@ -23,9 +23,9 @@ async fn is_found_eventually(store: &OverlayBlobStore, key: &RecordKey) -> bool 
 
 fn unexpired_blob(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
     let record = Record::blob(bytes.to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
-    let (held, blob) = IndexEntry::of(record.validate(clock::wall()).unwrap());
-    let key = held.key.clone();
-    (key.clone(), (key.id(), Change::Write { entry: Arc::new(held), blob }))
+    let (entry, blob) = IndexEntry::of(record.validate(clock::wall()).unwrap());
+    let key = entry.key.clone();
+    (key.clone(), (key.id(), Change::Write { entry: Arc::new(entry), blob }))
 }
 
 #[tokio::test]

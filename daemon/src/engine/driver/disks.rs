@@ -3,8 +3,8 @@
 use crate::engine::ReplicaSummary;
 use crate::engine::gauges::Gauges;
 use crate::store::ages::AgesFile;
-use crate::store::dht::{RecordStorage, RecordsStored};
-use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, Stored};
+use crate::store::dht::{RecordStorage, RecordStorageEvent};
+use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
 use chinwag_base::Moment;
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
@@ -19,9 +19,9 @@ type Client<T> = oneshot::Sender<Result<T, String>>;
 
 pub(in crate::engine) struct Disks {
     state: Storage,
-    state_results: UnboundedReceiver<Stored>,
+    state_results: UnboundedReceiver<StorageEvent>,
     records: RecordStorage,
-    record_results: UnboundedReceiver<RecordsStored>,
+    record_results: UnboundedReceiver<RecordStorageEvent>,
     ages: AgesFile,
     /// `None` until the node has its replicated state.
     acknowledged: Option<AcknowledgedClocks>,
@@ -33,14 +33,14 @@ pub(in crate::engine) struct Disks {
 
 /// A result of one of the storage threads.
 pub(super) enum DiskEvent {
-    State(Stored),
-    Records(RecordsStored),
+    State(StorageEvent),
+    Records(RecordStorageEvent),
 }
 
 impl Disks {
     pub(in crate::engine) fn new(
-        (state, state_results): (Storage, UnboundedReceiver<Stored>),
-        (records, record_results): (RecordStorage, UnboundedReceiver<RecordsStored>),
+        (state, state_results): (Storage, UnboundedReceiver<StorageEvent>),
+        (records, record_results): (RecordStorage, UnboundedReceiver<RecordStorageEvent>),
         ages: AgesFile,
         gauges: Arc<Mutex<Gauges>>,
     ) -> Self {
@@ -99,60 +99,60 @@ impl Disks {
     fn on_state_result(
         &mut self,
         now: Moment,
-        result: Stored,
+        result: StorageEvent,
         node: &Node,
     ) -> Result<Option<Gossip>, String> {
         Ok(match result {
-            Stored::Persisted(batch) => {
+            StorageEvent::Persisted(batch) => {
                 lock(&self.gauges).storage_fault = None;
                 Some(Gossip::Persisted { batch })
             }
-            Stored::Failed(batch, why) => {
+            StorageEvent::Failed(batch, why) => {
                 lock(&self.gauges).storage_fault = Some(why.clone());
                 Some(Gossip::PersistFailed { batch, why })
             }
             // Only the state transfer fails; the store still accepts writes.
-            Stored::NotSaved(batch, why) => {
+            StorageEvent::NotSaved(batch, why) => {
                 lock(&self.gauges).transfer_fault = Some((now, why.clone()));
                 Some(Gossip::PersistFailed { batch, why })
             }
-            Stored::Checkpointed => Some(Gossip::Checkpointed),
-            Stored::CheckpointFailed(why) => {
+            StorageEvent::Checkpointed => Some(Gossip::Checkpointed),
+            StorageEvent::CheckpointFailed(why) => {
                 for client in self.compactions.drain(..) {
                     let _ = client.send(Err(why.clone()));
                 }
                 Some(Gossip::CheckpointFailed { why })
             }
-            Stored::Snapshot(snapshot) => {
+            StorageEvent::Snapshot(snapshot) => {
                 if let Some(client) = self.snapshots.pop_front() {
                     let _ = client.send(snapshot.map(|snapshot| (snapshot, summary(node))));
                 }
                 None
             }
             // A successful probe doesn't clear a fault: its row is smaller than the write that failed.
-            Stored::Probed(Ok(())) => None,
-            Stored::Probed(Err(why)) => {
+            StorageEvent::Probed(Ok(())) => None,
+            StorageEvent::Probed(Err(why)) => {
                 lock(&self.gauges).storage_fault = Some(why);
                 None
             }
-            Stored::Broken(why) => {
+            StorageEvent::Fatal(why) => {
                 return Err(format!("the state of the disk is unknown after a failed write: {why}"));
             }
         })
     }
 
-    fn on_record_result(&mut self, result: RecordsStored) -> Result<Dht, String> {
+    fn on_record_result(&mut self, result: RecordStorageEvent) -> Result<Dht, String> {
         match result {
-            RecordsStored::Persisted(batch) => {
+            RecordStorageEvent::Persisted(batch) => {
                 lock(&self.gauges).records_fault = None;
                 Ok(Dht::Persisted { batch })
             }
-            RecordsStored::Failed(batch, why) => {
+            RecordStorageEvent::Failed(batch, why) => {
                 lock(&self.gauges).records_fault = Some(why.clone());
                 Ok(Dht::PersistFailed { batch, why })
             }
-            RecordsStored::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
-            RecordsStored::Broken(why) => {
+            RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
+            RecordStorageEvent::Fatal(why) => {
                 Err(format!("the state of the records' disk is unknown after a failed write: {why}"))
             }
         }

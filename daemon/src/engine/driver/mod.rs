@@ -444,7 +444,7 @@ impl Driver {
                 let ends_invites = access_changes.iter().any(evicts);
                 self.authorizer.update(access_list.clone());
                 if ends_invites {
-                    self.disks.state().end_invites();
+                    self.disks.state().revoke_invites();
                     self.connections.renew_invite_file();
                 }
             }

@@ -36,7 +36,7 @@ impl DataDir {
     pub(crate) fn save_credentials_without_store(&self, credentials: &Credentials) -> Result<(), Failure> {
         self.save_credentials(credentials)?;
         self.rename_store(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
-            self.remove_papers()?;
+            self.remove_credentials()?;
             Err(failure)
         })
     }
@@ -47,7 +47,7 @@ impl DataDir {
     /// # Errors
     /// If a file can't be removed or renamed.
     pub(crate) fn restore_store(&self) -> Result<(), Failure> {
-        self.remove_papers()?;
+        self.remove_credentials()?;
         self.rename_store(&self.store_aside_path(), &self.store_path())
     }
 

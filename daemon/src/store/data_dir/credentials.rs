@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// The version of `overlay.toml`.
-const PAPERS_FORMAT: u64 = 2;
+const CREDENTIALS_FORMAT: u64 = 2;
 
 /// A node's proof of membership: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,8 +26,8 @@ impl Credentials {
 
     /// The text of `overlay.toml`.
     pub(crate) fn to_text(&self) -> String {
-        let file = PapersFile {
-            format: PAPERS_FORMAT,
+        let file = CredentialsFile {
+            format: CREDENTIALS_FORMAT,
             name: self.name.clone(),
             id: self.overlay().to_string(),
             role: self.grant.role(),
@@ -38,7 +38,7 @@ impl Credentials {
 
     /// Parses the text of `overlay.toml`. The error describes the damage.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let file: PapersFile = toml::from_str(text).map_err(|e| e.message().to_owned())?;
+        let file: CredentialsFile = toml::from_str(text).map_err(|e| e.message().to_owned())?;
         let bytes = hex::decode(&file.grant).ok_or("the grant is not hexadecimal")?;
         let grant: Grant = codec::decode::<{ SMALL_FILE_BYTES_MAX as usize }, _>(&bytes)
             .map_err(|e| format!("the grant: {e}"))?;
@@ -52,7 +52,7 @@ impl Credentials {
 /// The fields of `overlay.toml`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PapersFile {
+struct CredentialsFile {
     format: u64,
     name: OverlayName,
     id: String,
@@ -61,7 +61,7 @@ struct PapersFile {
 }
 
 /// The format of an `overlay.toml` of any version; `None` if the text is no such file. Format 1 has no number.
-fn papers_format(text: &str) -> Option<u64> {
+fn format_of(text: &str) -> Option<u64> {
     let file: toml::Table = text.parse().ok()?;
     match file.get("format") {
         Some(format) => format.as_integer()?.try_into().ok(),
@@ -82,8 +82,8 @@ impl DataDir {
     pub fn credentials(&self) -> Result<Option<Credentials>, Failure> {
         let path = self.path().join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
-        if let Some(found) = papers_format(&text).filter(|found| *found != PAPERS_FORMAT) {
-            return Err(other_format(&path, found, PAPERS_FORMAT));
+        if let Some(found) = format_of(&text).filter(|found| *found != CREDENTIALS_FORMAT) {
+            return Err(other_format(&path, found, CREDENTIALS_FORMAT));
         }
         let damaged = |why: String| {
             Failure::new(Kind::Storage, format!("{} is damaged", path.display()))
@@ -101,7 +101,7 @@ impl DataDir {
         self.write("overlay.toml", credentials.to_text().as_bytes())
     }
 
-    pub(super) fn remove_papers(&self) -> Result<(), Failure> {
+    pub(super) fn remove_credentials(&self) -> Result<(), Failure> {
         self.remove("overlay.toml")
     }
 

@@ -48,7 +48,7 @@ impl DataDir {
             .because("the grant in overlay.toml is valid only with that key")
             .hint("restore it from a backup, or remove overlay.toml and join the overlay again"));
         }
-        let key = self.key("identity.key", entropy)?;
+        let key = self.read_or_create_key("identity.key", entropy)?;
         // A crash came between writing a new key and its grant: the old key is still a member, or evicted.
         if let Some(node) =
             self.credentials()?.map(|credentials| credentials.grant.node()).filter(|node| *node != key.id())
@@ -81,7 +81,7 @@ impl DataDir {
     /// # Errors
     /// As [`DataDir::keypair`].
     pub(crate) fn gateway_keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
-        self.key("gateway.key", entropy)
+        self.read_or_create_key("gateway.key", entropy)
     }
 
     /// The Kademlia gateway's key, if the gateway was ever opened.
@@ -128,7 +128,7 @@ impl DataDir {
             .hint(format!("if the other copy is gone for good: rm {}", file.display()))
     }
 
-    fn key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+    fn read_or_create_key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         match self.read_key(file)? {
             Some(key) => Ok(key),
             None => {

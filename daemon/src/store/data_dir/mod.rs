@@ -47,7 +47,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The time that the system may need to release the lock of a killed process.
-const ENDING_MAX: Duration = Duration::from_millis(400);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The size limit of key files and `overlay.toml`. A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// A data directory, locked by this process.
@@ -108,7 +108,7 @@ impl DataDir {
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = dir.canonicalize().map_err(|e| failed("open", e))?;
         let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;
-        match try_lock_patiently(&lock) {
+        match lock_with_timeout(&lock) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut holder = String::new();
@@ -219,12 +219,14 @@ impl DataDir {
     }
 }
 
-/// Takes the lock; waits up to [`ENDING_MAX`] for an exiting process to release it.
-fn try_lock_patiently(lock: &File) -> Result<(), TryLockError> {
-    let give_up = Instant::now() + ENDING_MAX;
+/// Takes the lock; waits up to [`LOCK_TIMEOUT`] for an exiting process to release it.
+fn lock_with_timeout(lock: &File) -> Result<(), TryLockError> {
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match lock.try_lock() {
-            Err(TryLockError::WouldBlock) if Instant::now() < give_up => std::thread::sleep(ENDING_MAX / 20),
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
+                std::thread::sleep(LOCK_TIMEOUT / 20)
+            }
             other => return other,
         }
     }

@@ -12,7 +12,7 @@ fn entropy() -> impl FnMut() -> [u8; 32] {
 }
 
 #[test]
-fn a_home_keeps_its_key_and_its_papers() {
+fn key_and_credentials_survive_reopening_and_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     assert_eq!(data_dir.credentials(), Ok(None));
@@ -32,7 +32,7 @@ fn a_home_keeps_its_key_and_its_papers() {
 }
 
 #[test]
-fn a_store_is_set_aside_only_with_papers_and_comes_back_without_them() {
+fn setting_the_store_aside_is_atomic_and_reversible() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (credentials, _) =
         DataDir::open(other.path()).unwrap().init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
@@ -44,11 +44,11 @@ fn a_store_is_set_aside_only_with_papers_and_comes_back_without_them() {
     let journal = journal_path(&data_dir.store_path());
     fs::write(&journal, "latest keys").unwrap();
     // A directory in the way of the temporary file stands for a full disk.
-    let in_the_way = dir.path().join("overlay.toml.new");
-    fs::create_dir(&in_the_way).unwrap();
+    let obstacle = dir.path().join("overlay.toml.new");
+    fs::create_dir(&obstacle).unwrap();
     data_dir.save_credentials_without_store(&credentials).unwrap_err();
     assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
-    fs::remove_dir(&in_the_way).unwrap();
+    fs::remove_dir(&obstacle).unwrap();
 
     data_dir.save_credentials_without_store(&credentials).unwrap();
     assert!(!data_dir.store_path().exists() && data_dir.credentials() == Ok(Some(credentials)));
@@ -82,18 +82,18 @@ fn a_second_process_is_refused_with_the_pid_of_the_first() {
 }
 
 #[test]
-fn papers_of_another_format_are_not_called_damaged() {
+fn credentials_of_another_format_are_reported_as_a_version_mismatch() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
-    for (text, says) in [("grant = \"00\"", "an older chinwagd"), ("format = 1000", "a newer chinwagd")] {
+    for (text, expected) in [("grant = \"00\"", "an older chinwagd"), ("format = 1000", "a newer chinwagd")] {
         fs::write(dir.path().join("overlay.toml"), text).unwrap();
         let error = data_dir.credentials().unwrap_err();
-        assert!(error.message.contains(says), "{error}");
+        assert!(error.message.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn a_superseded_home_is_refused_until_it_has_another_key() {
+fn a_superseded_directory_is_refused_until_it_has_a_new_key() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.keypair(|| [1; 32]).unwrap();

@@ -1,7 +1,7 @@
 //! `chinwag check` for the DHT: verifies the checksum of each index row and the hash of each blob.
 
 use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
-use super::{open_database, opener, shared::Shared};
+use super::{open_database, opener, shared::SharedDatabase};
 use crate::store::state::database::table;
 use chinwag_api::{CheckedRecords, Failure};
 use chinwag_dht::{BlobHash, Id, RecordKey};
@@ -28,7 +28,7 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     if is_new {
         return Ok(None);
     }
-    let reader = RecordReader { db: Shared::new(db, opener(path)) };
+    let reader = RecordReader { db: SharedDatabase::new(db, opener(path)) };
     let examined = reader.examine(blobs);
     examined.map(Some).map_err(|why| super::unreadable(path, &why))
 }
@@ -40,20 +40,20 @@ impl RecordReader {
     /// # Errors
     /// If the index is unreadable.
     pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, String> {
-        let (mut examined, named) = self.db.read(read_index)?;
+        let (mut examined, hashes) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
-        for hash in named {
+        for hash in hashes {
             let id = RecordKey::Blob(hash).id();
-            let is_right = match blobs {
+            let is_intact = match blobs {
                 true => self.blob(&id).map(|bytes| bytes.map(|bytes| BlobHash::of(&bytes) == hash)),
-                false => self.has(BLOBS, &id).map(|is_there| is_there.then_some(true)),
+                false => self.has(BLOBS, &id).map(|exists| exists.then_some(true)),
             };
-            let why = match is_right {
+            let why = match is_intact {
                 Ok(Some(true)) => continue,
-                Ok(Some(false)) => "its bytes are not those that its name says".to_owned(),
+                Ok(Some(false)) => "its bytes do not match its hash".to_owned(),
                 // The record was deleted after the index was read.
                 Ok(None) if !self.has(INDEX, &id)? => continue,
-                Ok(None) => "its bytes are not there".to_owned(),
+                Ok(None) => "its bytes are missing".to_owned(),
                 Err(why) => why,
             };
             examined.bad.push(format!("the blob {hash}: {why}"));
@@ -69,18 +69,18 @@ impl RecordReader {
 
 /// Checks the index, and returns the hashes of the blobs in it.
 fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>), redb::Error> {
-    let (mut examined, mut named) = (ExaminedRecords::default(), Vec::new());
-    let Some(index) = table(txn, INDEX)? else { return Ok((examined, named)) };
+    let (mut examined, mut hashes) = (ExaminedRecords::default(), Vec::new());
+    let Some(index) = table(txn, INDEX)? else { return Ok((examined, hashes)) };
     for row in index.iter()? {
-        let (place, bytes) = row?;
+        let (id, bytes) = row?;
         examined.counts.rows += 1;
-        match read_row(place.value(), bytes.value()).map(|held| held.key) {
-            Ok(RecordKey::Blob(hash)) => named.push(hash),
+        match read_row(id.value(), bytes.value()).map(|entry| entry.key) {
+            Ok(RecordKey::Blob(hash)) => hashes.push(hash),
             Ok(RecordKey::Cell(_)) => {}
             Err(why) => examined.bad.push(format!("a row of the records' index: {why}")),
         }
     }
-    examined.counts.blobs = named.len() as u64;
+    examined.counts.blobs = hashes.len() as u64;
     examined.counts.quarantined_rows = table(txn, QUARANTINE)?.map_or(Ok(0), |table| table.len())?;
-    Ok((examined, named))
+    Ok((examined, hashes))
 }

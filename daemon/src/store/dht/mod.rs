@@ -3,7 +3,7 @@
 //! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
-//! | `index` | a record's id | its row: a [`IndexEntry`], in the form of [`crate::store::state::rows`] |
+//! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::store::state::rows`] |
 //! | `blobs` | a blob's id | its bytes |
 //! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //!
@@ -22,15 +22,15 @@ mod shared;
 mod threads;
 
 pub(crate) use examine::{ExaminedRecords, examine};
-pub(crate) use threads::{RecordStorage, RecordsStored};
+pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
 use crate::store::state::BadRow;
-use crate::store::state::database::{META, guarded, open_database, unreadable};
-use crate::store::state::rows::Row;
+use crate::store::state::database::{META, open_database, read_guarded, unreadable};
+use crate::store::state::rows::Checksummed as _;
 use chinwag_api::Failure;
 use chinwag_dht::{Id, IndexEntry};
 use redb::{Database, ReadableTable, TableDefinition};
-use shared::{Opener, Shared};
+use shared::{Opener, SharedDatabase};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub(crate) struct Opened {
 /// The database and its commit counter.
 #[derive(Debug)]
 pub(crate) struct RecordStore {
-    db: Shared,
+    db: SharedDatabase,
     commits: u64,
 }
 
@@ -69,8 +69,8 @@ pub(crate) struct RecordStore {
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let (mut records, mut bad_rows) = (Vec::new(), Vec::new());
-    let commits = guarded(path, || Ok(begin(&db, &mut records, &mut bad_rows)?))?;
-    let store = RecordStore { db: Shared::new(db, opener(path)), commits };
+    let commits = read_guarded(path, || Ok(load_index(&db, &mut records, &mut bad_rows)?))?;
+    let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits };
     Ok(Opened { store, records, bad_rows })
 }
 
@@ -81,7 +81,7 @@ fn opener(path: &Path) -> Opener {
 }
 
 /// Creates missing tables, reads the index and quarantines its bad rows, in one transaction. Returns the commit counter.
-fn begin(
+fn load_index(
     db: &Database,
     records: &mut Vec<IndexEntry>,
     bad_rows: &mut Vec<BadRow>,
@@ -97,15 +97,15 @@ fn begin(
         let mut index = txn.open_table(INDEX)?;
         let mut bad = Vec::new();
         for row in index.iter()? {
-            let (place, bytes) = row?;
-            match read_row(place.value(), bytes.value()) {
-                Ok(held) => records.push(held),
-                Err(why) => bad.push((place.value().to_vec(), bytes.value().to_vec(), why)),
+            let (id, bytes) = row?;
+            match read_row(id.value(), bytes.value()) {
+                Ok(entry) => records.push(entry),
+                Err(why) => bad.push((id.value().to_vec(), bytes.value().to_vec(), why)),
             }
         }
-        for (place, bytes, why) in bad {
-            quarantine.insert(place.as_slice(), bytes.as_slice())?;
-            index.remove(place.as_slice())?;
+        for (id, bytes, why) in bad {
+            quarantine.insert(id.as_slice(), bytes.as_slice())?;
+            index.remove(id.as_slice())?;
             bad_rows.push(BadRow { table: "index", why });
         }
         commits
@@ -114,21 +114,21 @@ fn begin(
     Ok(commits)
 }
 
-pub(crate) fn read_row(place: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
-    let held = IndexEntry::from_row(row)?;
-    if held.key.id().as_bytes() != place {
-        return Err("the row is in another record's place".into());
+pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
+    let entry = IndexEntry::from_row(row)?;
+    if entry.key.id().as_bytes() != id {
+        return Err("the row is stored under the wrong id".into());
     }
-    Ok(held)
+    Ok(entry)
 }
 
 /// A record's index entry, and the bytes if it is a blob.
-pub(crate) type Kept = (IndexEntry, Option<Arc<[u8]>>);
+pub(crate) type StoredRecord = (IndexEntry, Option<Arc<[u8]>>);
 
 /// Reads records from any thread; cheap to clone. It blocks on the disk, so the driver's task must not call it.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordReader {
-    db: Shared,
+    db: SharedDatabase,
 }
 
 impl RecordReader {
@@ -136,13 +136,13 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub(crate) fn get(&self, id: &Id) -> Result<Option<Kept>, String> {
-        self.db.read(|txn| kept(txn, id))?
+    pub(crate) fn get(&self, id: &Id) -> Result<Option<StoredRecord>, String> {
+        self.db.read(|txn| read_record(txn, id))?
     }
 
     /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being reopened.
-    pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<Kept>, String>> {
-        Some(self.db.try_read(|txn| kept(txn, id))?.flatten())
+    pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, String>> {
+        Some(self.db.try_read(|txn| read_record(txn, id))?.flatten())
     }
 
     /// The unverified bytes of the blob with this id.
@@ -155,11 +155,14 @@ impl RecordReader {
 }
 
 /// The inner error describes a damaged row.
-fn kept(txn: &redb::ReadTransaction, id: &Id) -> Result<Result<Option<Kept>, String>, redb::Error> {
+fn read_record(
+    txn: &redb::ReadTransaction,
+    id: &Id,
+) -> Result<Result<Option<StoredRecord>, String>, redb::Error> {
     let index = txn.open_table(INDEX)?;
     let Some(row) = index.get(id.as_bytes().as_slice())? else { return Ok(Ok(None)) };
     let blob = blob(txn, id)?;
-    Ok(read_row(id.as_bytes(), row.value()).map(|held| Some((held, blob))))
+    Ok(read_row(id.as_bytes(), row.value()).map(|entry| Some((entry, blob))))
 }
 
 fn blob(txn: &redb::ReadTransaction, id: &Id) -> Result<Option<Arc<[u8]>>, redb::Error> {

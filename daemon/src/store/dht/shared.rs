@@ -16,7 +16,7 @@ pub(super) type Opener = Box<dyn Fn() -> Result<SafeDatabase, String> + Send + S
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Shared(Arc<Inner>);
+pub(super) struct SharedDatabase(Arc<Inner>);
 
 struct Inner {
     slot: RwLock<Slot>,
@@ -27,27 +27,27 @@ struct Slot {
     /// `None` after reopening has failed; the next call retries.
     db: Option<SafeDatabase>,
     /// Incremented at each opening.
-    opened: u64,
+    epoch: u64,
     /// Set when the node stops. The file is never reopened then.
     is_closed: bool,
 }
 
 /// The result of a call, and the epoch of the database that it used.
-pub(super) struct Used<T> {
+pub(super) struct Attempt<T> {
     pub(super) result: Result<T, redb::Error>,
-    pub(super) opened: u64,
+    pub(super) epoch: u64,
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for SharedDatabase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Shared")
     }
 }
 
-impl Shared {
+impl SharedDatabase {
     pub(super) fn new(db: SafeDatabase, opener: Opener) -> Self {
-        let slot = RwLock::new(Slot { db: Some(db), opened: 1, is_closed: false });
-        Shared(Arc::new(Inner { slot, opener }))
+        let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
+        SharedDatabase(Arc::new(Inner { slot, opener }))
     }
 
     /// Runs `work` on the database, which is not reopened meanwhile.
@@ -57,16 +57,16 @@ impl Shared {
     pub(super) fn with<T>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, redb::Error>,
-    ) -> Result<Used<T>, String> {
+    ) -> Result<Attempt<T>, String> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
-            let opened = slot.opened;
+            let epoch = slot.epoch;
             drop(slot);
-            self.reopen(opened)?;
+            self.reopen(epoch)?;
             slot = self.0.slot.read().expect(UNPOISONED);
         }
         let db = slot.db.as_ref().ok_or("it is not open")?;
-        Ok(Used { result: work(db), opened: slot.opened })
+        Ok(Attempt { result: work(db), epoch: slot.epoch })
     }
 
     /// Runs `read`. After a failure, reopens the database and retries once.
@@ -77,14 +77,13 @@ impl Shared {
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, String> {
-        let look = |db: &Database| Ok(looked(db, &read));
-        let first = self.with(look)?;
+        let read_once = |db: &Database| Ok(read_catching_panic(db, &read));
+        let first = self.with(read_once)?;
         match first.result.map_err(|e| e.to_string()).and_then(|read| read) {
             Ok(found) => Ok(found),
             Err(why) => {
-                self.reopen(first.opened)
-                    .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
-                self.with(look)?.result.map_err(|e| e.to_string())?
+                self.reopen(first.epoch).map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
+                self.with(read_once)?.result.map_err(|e| e.to_string())?
             }
         }
     }
@@ -95,7 +94,7 @@ impl Shared {
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Option<Result<T, String>> {
         let slot: RwLockReadGuard<'_, Slot> = self.0.slot.try_read().ok()?;
-        slot.db.as_ref().map(|db| looked(db, &read))
+        slot.db.as_ref().map(|db| read_catching_panic(db, &read))
     }
 
     /// Reopens the file, unless another thread has done so since the epoch `failed`.
@@ -107,13 +106,13 @@ impl Shared {
         if slot.is_closed {
             return Err("the node has ended".into());
         }
-        if slot.opened != failed && slot.db.is_some() {
+        if slot.epoch != failed && slot.db.is_some() {
             return Ok(());
         }
         // The open database locks the file, so it is closed first.
         slot.db = None;
         slot.db = Some((self.0.opener)()?);
-        slot.opened += 1;
+        slot.epoch += 1;
         Ok(())
     }
 
@@ -131,10 +130,13 @@ impl Shared {
     }
 }
 
-fn looked<T>(db: &Database, read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>) -> Result<T, String> {
-    let look = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
+fn read_catching_panic<T>(
+    db: &Database,
+    read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
+) -> Result<T, String> {
+    let read_once = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
     // redb panics on corrupt pages. That affects only this transaction.
-    catch_unwind(AssertUnwindSafe(look))
+    catch_unwind(AssertUnwindSafe(read_once))
         .map_err(|_| "the pages of the records contradict each other".to_owned())?
         .map_err(|e| e.to_string())
 }

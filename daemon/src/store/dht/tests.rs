@@ -11,37 +11,37 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 const ADA: NodeId = NodeId::from_bytes([1; 32]);
 
-fn keep(record: Record) -> (Id, Change) {
-    let (held, blob) = IndexEntry::of(record.validate(NOW).unwrap());
-    (held.key.id(), Change::Write { entry: Arc::new(held), blob })
+fn put(record: Record) -> (Id, Change) {
+    let (entry, blob) = IndexEntry::of(record.validate(NOW).unwrap());
+    (entry.key.id(), Change::Write { entry: Arc::new(entry), blob })
 }
 
 pub(super) fn blob_of(bytes: &[u8]) -> (Id, Change) {
-    keep(Record::blob(bytes.to_vec(), ADA, NOW))
+    put(Record::blob(bytes.to_vec(), ADA, NOW))
 }
 
 fn cell(key: &str, value: &str) -> (Id, Change) {
     let replica = ReplicaId { node: ADA, generation: Generation::new(1) };
     let edit = Edit::Set(Value::new(value.as_bytes()).unwrap());
     let cell = Cell::new().plan(&edit, Dot { replica, counter: 1 }, Hlc::ZERO, None).unwrap();
-    keep(Record::cell(key.parse().unwrap(), cell, NOW))
+    put(Record::cell(key.parse().unwrap(), cell, NOW))
 }
 
-pub(super) struct Running {
+pub(super) struct Harness {
     pub(super) storage: RecordStorage,
-    stored: UnboundedReceiver<RecordsStored>,
+    stored: UnboundedReceiver<RecordStorageEvent>,
     threads: [JoinHandle<()>; 2],
     batch: u64,
 }
 
-impl Running {
+impl Harness {
     pub(super) fn start(store: RecordStore) -> Self {
         let (report, stored) = mpsc::unbounded_channel();
         let (storage, threads) = RecordStorage::start(store, report).unwrap();
-        Running { storage, stored, threads, batch: 0 }
+        Harness { storage, stored, threads, batch: 0 }
     }
 
-    pub(super) async fn commit(&mut self, changes: Vec<(Id, Change)>) -> RecordsStored {
+    pub(super) async fn commit(&mut self, changes: Vec<(Id, Change)>) -> RecordStorageEvent {
         self.batch += 1;
         self.storage.commit(BatchId(self.batch), changes);
         self.stored.recv().await.unwrap()
@@ -50,7 +50,7 @@ impl Running {
     pub(super) async fn load(&mut self, id: Id) -> Result<Option<Arc<[u8]>>, String> {
         self.storage.load(LoadId(7), id);
         match self.stored.recv().await {
-            Some(RecordsStored::Loaded(LoadId(7), blob)) => blob,
+            Some(RecordStorageEvent::Loaded(LoadId(7), blob)) => blob,
             other => panic!("{other:?}"),
         }
     }
@@ -62,30 +62,30 @@ impl Running {
 }
 
 #[tokio::test]
-async fn what_was_persisted_is_there_again_and_what_was_dropped_is_not() {
+async fn commits_and_deletions_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     let opened = open(&path).unwrap();
     assert!(opened.records.is_empty());
-    let mut running = Running::start(opened.store);
-    let (hello, letter, name) = (blob_of(b"hello"), blob_of(&[7; 200_000]), cell("app/name", "chinwag"));
-    let stored = running.commit(vec![hello.clone(), letter.clone(), name.clone()]).await;
-    assert!(matches!(stored, RecordsStored::Persisted(BatchId(1))), "{stored:?}");
-    assert_eq!(running.load(letter.0).await.unwrap().as_deref(), Some(&[7; 200_000][..]));
-    assert_eq!(running.load(name.0).await, Ok(None), "a cell has no bytes beside its row");
-    let reader = running.storage.reader();
-    let (held, blob) = reader.get(&hello.0).unwrap().unwrap();
-    assert_eq!((held.key.id(), blob.as_deref()), (hello.0, Some(&b"hello"[..])));
+    let mut harness = Harness::start(opened.store);
+    let (hello, large, name) = (blob_of(b"hello"), blob_of(&[7; 200_000]), cell("app/name", "chinwag"));
+    let stored = harness.commit(vec![hello.clone(), large.clone(), name.clone()]).await;
+    assert!(matches!(stored, RecordStorageEvent::Persisted(BatchId(1))), "{stored:?}");
+    assert_eq!(harness.load(large.0).await.unwrap().as_deref(), Some(&[7; 200_000][..]));
+    assert_eq!(harness.load(name.0).await, Ok(None), "a cell has no bytes beside its row");
+    let reader = harness.storage.reader();
+    let (entry, blob) = reader.get(&hello.0).unwrap().unwrap();
+    assert_eq!((entry.key.id(), blob.as_deref()), (hello.0, Some(&b"hello"[..])));
     assert_eq!(reader.get(&name.0).unwrap().unwrap().1, None);
-    running.commit(vec![(letter.0, Change::Delete)]).await;
-    assert_eq!(running.load(letter.0).await, Ok(None));
-    assert_eq!(reader.get(&letter.0), Ok(None));
-    running.close();
+    harness.commit(vec![(large.0, Change::Delete)]).await;
+    assert_eq!(harness.load(large.0).await, Ok(None));
+    assert_eq!(reader.get(&large.0), Ok(None));
+    harness.close();
 
     // A client's request may still have a reader.
     let opened = open(&path).unwrap();
     assert!(reader.get(&hello.0).is_err());
-    let mut keys: Vec<RecordKey> = opened.records.iter().map(|held| held.key.clone()).collect();
+    let mut keys: Vec<RecordKey> = opened.records.iter().map(|entry| entry.key.clone()).collect();
     keys.sort();
     assert_eq!(keys.iter().map(RecordKey::id).collect::<Vec<_>>(), [hello.0, name.0]);
     assert!(opened.bad_rows.is_empty());
@@ -93,13 +93,13 @@ async fn what_was_persisted_is_there_again_and_what_was_dropped_is_not() {
 }
 
 #[tokio::test]
-async fn a_bad_row_is_set_aside_and_a_blob_keeps_its_bytes() {
+async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let mut running = Running::start(open(&path).unwrap().store);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     let (hello, name, other) = (blob_of(b"hello"), cell("a", "1"), cell("b", "2"));
-    running.commit(vec![hello.clone(), name.clone(), other.clone()]).await;
-    running.close();
+    harness.commit(vec![hello.clone(), name.clone(), other.clone()]).await;
+    harness.close();
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         let mut row = index.get(hello.0.as_bytes().as_slice()).unwrap().unwrap().value().to_vec();
@@ -111,17 +111,17 @@ async fn a_bad_row_is_set_aside_and_a_blob_keeps_its_bytes() {
     });
     let opened = open(&path).unwrap();
     assert_eq!(opened.records.len(), 1);
-    let mut whys: Vec<&str> = opened.bad_rows.iter().map(|bad| bad.why.as_str()).collect();
-    whys.sort_unstable();
-    assert_eq!(whys, ["the checksum is wrong", "the row is in another record's place"]);
-    let mut running = Running::start(opened.store);
-    assert_eq!(running.load(hello.0).await.unwrap().as_deref(), Some(&b"hello"[..]));
-    running.close();
-    assert!(open(&path).unwrap().bad_rows.is_empty(), "it is told once");
+    let mut reasons: Vec<&str> = opened.bad_rows.iter().map(|bad| bad.why.as_str()).collect();
+    reasons.sort_unstable();
+    assert_eq!(reasons, ["the checksum is wrong", "the row is stored under the wrong id"]);
+    let mut harness = Harness::start(opened.store);
+    assert_eq!(harness.load(hello.0).await.unwrap().as_deref(), Some(&b"hello"[..]));
+    harness.close();
+    assert!(open(&path).unwrap().bad_rows.is_empty(), "a row is reported once");
 }
 
 #[test]
-fn other_formats_and_other_files_are_refused_and_left_alone() {
+fn other_formats_and_foreign_files_are_refused_and_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     drop(open(&path).unwrap());
@@ -137,17 +137,17 @@ fn other_formats_and_other_files_are_refused_and_left_alone() {
     assert!(open(&path).unwrap_err().message.contains("older chinwagd"));
     assert!(std::fs::read(&path).unwrap() == before);
 
-    let letter = b"somebody's letter".repeat(500);
-    std::fs::write(&path, &letter).unwrap();
+    let large = b"somebody's letter".repeat(500);
+    std::fs::write(&path, &large).unwrap();
     let error = open(&path).unwrap_err();
     assert!(error.message.contains("cannot be used") && !error.tries.is_empty(), "{error}");
-    assert_eq!(std::fs::read(&path).unwrap(), letter);
+    assert_eq!(std::fs::read(&path).unwrap(), large);
 }
 
 /// Uses a small tmpfs, because `RLIMIT_FSIZE` would kill the process with a signal.
 #[tokio::test]
 #[expect(clippy::print_stderr, reason = "reports the skip")]
-async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
+async fn commits_resume_after_space_is_freed_on_a_real_file_system() {
     let dir = tempfile::tempdir().unwrap();
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
@@ -163,49 +163,49 @@ async fn a_commit_that_finds_no_room_has_not_happened_and_the_next_one_may() {
         return;
     }
     let path = small.join("records.redb");
-    let mut running = Running::start(open(&path).unwrap().store);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     let filler = small.join("filler");
     std::fs::write(&filler, vec![0; 2 * 1024 * 1024]).unwrap();
-    let mut kept = Vec::new();
+    let mut committed = Vec::new();
     let why = loop {
-        let change = blob_of(&vec![kept.len() as u8; 200_000]);
-        match running.commit(vec![change.clone()]).await {
-            RecordsStored::Persisted(_) => kept.push(change.0),
-            RecordsStored::Failed(_, why) => break why,
+        let change = blob_of(&vec![committed.len() as u8; 200_000]);
+        match harness.commit(vec![change.clone()]).await {
+            RecordStorageEvent::Persisted(_) => committed.push(change.0),
+            RecordStorageEvent::Failed(_, why) => break why,
             other => panic!("{other:?}"),
         }
-        assert!(kept.len() < 100, "the disk is never full");
+        assert!(committed.len() < 100, "the disk is never full");
     };
     assert!(why.contains("space"), "{why}");
-    assert!(running.load(kept[0]).await.unwrap().is_some(), "it reads");
+    assert!(harness.load(committed[0]).await.unwrap().is_some(), "it reads");
     std::fs::remove_file(&filler).unwrap();
     let more = blob_of(b"there is room again");
-    assert!(matches!(running.commit(vec![more.clone()]).await, RecordsStored::Persisted(_)));
-    running.close();
+    assert!(matches!(harness.commit(vec![more.clone()]).await, RecordStorageEvent::Persisted(_)));
+    harness.close();
     let opened = open(&path).unwrap();
-    let places: Vec<Id> = opened.records.iter().map(|held| held.key.id()).collect();
-    assert_eq!(places.len(), kept.len() + 1);
-    assert!(kept.iter().chain([&more.0]).all(|id| places.contains(id)));
+    let ids: Vec<Id> = opened.records.iter().map(|entry| entry.key.id()).collect();
+    assert_eq!(ids.len(), committed.len() + 1);
+    assert!(committed.iter().chain([&more.0]).all(|id| ids.contains(id)));
     drop(opened);
     assert!(std::process::Command::new("umount").arg(&small).status().unwrap().success());
 }
 
 /// Damages an index row, changes the bytes of one blob, and removes those of another.
 #[tokio::test]
-async fn an_examination_finds_damaged_rows_and_blobs_and_changes_nothing() {
+async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     assert_eq!(examine(&path, true).unwrap(), None);
-    let mut running = Running::start(open(&path).unwrap().store);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     let blobs = [blob_of(b"hello"), blob_of(b"letter"), blob_of(b"picture")];
-    running.commit(blobs.iter().cloned().chain([cell("a", "1")]).collect()).await;
-    let well = running.storage.reader().examine(true).unwrap();
+    harness.commit(blobs.iter().cloned().chain([cell("a", "1")]).collect()).await;
+    let clean = harness.storage.reader().examine(true).unwrap();
     assert_eq!(
-        (well.counts.rows, well.counts.blobs, well.counts.blobs_read, well.bad.len()),
+        (clean.counts.rows, clean.counts.blobs, clean.counts.blobs_read, clean.bad.len()),
         (4, 3, true, 0)
     );
-    running.close();
-    assert_eq!(examine(&path, true).unwrap(), Some(well));
+    harness.close();
+    assert_eq!(examine(&path, true).unwrap(), Some(clean));
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         let id = cell("a", "1").0;
@@ -219,9 +219,9 @@ async fn an_examination_finds_damaged_rows_and_blobs_and_changes_nothing() {
     let quick = examine(&path, false).unwrap().unwrap();
     assert_eq!((quick.counts.rows, quick.counts.blobs_read), (4, false));
     let has = |found: &ExaminedRecords, what: &str| found.bad.iter().any(|bad| bad.contains(what));
-    assert!(has(&quick, "the checksum is wrong") && has(&quick, "its bytes are not there"), "{quick:?}");
-    assert_eq!(quick.bad.len(), 2, "whoever does not read the bytes does not see that they are others");
+    assert!(has(&quick, "the checksum is wrong") && has(&quick, "its bytes are missing"), "{quick:?}");
+    assert_eq!(quick.bad.len(), 2, "only the full check finds changed bytes");
     let whole = examine(&path, true).unwrap().unwrap();
-    assert!(has(&whole, "not those that its name says") && whole.bad.len() == 3, "{whole:?}");
+    assert!(has(&whole, "do not match its hash") && whole.bad.len() == 3, "{whole:?}");
     assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
 }

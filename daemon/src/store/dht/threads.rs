@@ -1,9 +1,9 @@
 //! The thread that writes records, and the one that reads blobs.
 
-use super::shared::Used;
+use super::shared::Attempt;
 use super::{BLOBS, INDEX, META, RecordReader, RecordStore};
-use crate::store::state::database::is_for_want_of_room;
-use crate::store::state::rows::Row;
+use crate::store::state::database::is_disk_full;
+use crate::store::state::rows::Checksummed as _;
 use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_dht::{BatchId, Change, Id, LoadId};
 use chinwag_os::Progress;
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 /// An event from the DHT's disk threads to the driver.
 #[derive(Debug)]
-pub(crate) enum RecordsStored {
+pub(crate) enum RecordStorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
     /// The batch is certainly not on disk; with the error.
@@ -24,7 +24,7 @@ pub(crate) enum RecordsStored {
     /// The result of reading a blob.
     Loaded(LoadId, Result<Option<Arc<[u8]>>, String>),
     /// The content of the disk is unknown. The process must exit.
-    Broken(String),
+    Fatal(String),
 }
 
 /// A handle on the two threads. The core bounds their queues: it has one batch in flight, and at most
@@ -51,17 +51,17 @@ enum Load {
 }
 
 impl RecordStorage {
-    /// Starts the threads on `store`; they report to `stored`.
+    /// Starts the threads on `store`; they report to `events`.
     ///
     /// # Errors
     /// If the system refuses a thread.
     pub(crate) fn start(
         store: RecordStore,
-        stored: mpsc::UnboundedSender<RecordsStored>,
+        events: mpsc::UnboundedSender<RecordStorageEvent>,
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
         let reader = RecordReader { db: store.db.clone() };
         let (loads, queue) = channel();
-        let (blobs, report) = (reader.clone(), stored.clone());
+        let (blobs, report) = (reader.clone(), events.clone());
         let (writes, reads) = (Progress::default(), Progress::default());
         let progress = reads.clone();
         let reading = Builder::new().name("records-reader".into());
@@ -70,12 +70,12 @@ impl RecordStorage {
                 progress.begin(COMMIT_STUCK_MS);
                 let blob = blobs.blob(&id);
                 progress.end();
-                let _ = report.send(RecordsStored::Loaded(load, blob));
+                let _ = report.send(RecordStorageEvent::Loaded(load, blob));
             }
         })?;
         let (batches, queue) = channel();
         let writing = Builder::new().name("records".into());
-        let writer = Writer { store, stored, progress: writes.clone() };
+        let writer = Writer { store, events, progress: writes.clone() };
         let writing = writing.spawn(move || writer.run(&queue))?;
         let storage = RecordStorage { batches, loads, reader, writing: writes, reading: reads };
         Ok((storage, [writing, reading]))
@@ -86,13 +86,13 @@ impl RecordStorage {
         [&self.writing, &self.reading]
     }
 
-    /// Makes a batch of changes durable, all or nothing. The answer is a [`RecordsStored`].
+    /// Makes a batch of changes durable, all or nothing. The result is a [`RecordStorageEvent`].
     pub(crate) fn commit(&self, batch: BatchId, changes: Vec<(Id, Change)>) {
         // The threads exit only when the node stops.
         let _ = self.batches.send(Batch::Commit(batch, changes));
     }
 
-    /// Reads the bytes of a blob. The answer is a [`RecordsStored`].
+    /// Reads the bytes of a blob. The result is a [`RecordStorageEvent`].
     pub(crate) fn load(&self, load: LoadId, id: Id) {
         let _ = self.loads.send(Load::Blob(load, id));
     }
@@ -111,7 +111,7 @@ impl RecordStorage {
 
 struct Writer {
     store: RecordStore,
-    stored: mpsc::UnboundedSender<RecordsStored>,
+    events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,
 }
 
@@ -123,14 +123,14 @@ impl Writer {
             let written = catch_unwind(AssertUnwindSafe(|| self.write(&changes)))
                 .unwrap_or_else(|_panic| Err("the pages of the records contradict each other".into()));
             self.progress.end();
-            let told = match written {
-                Ok(None) => RecordsStored::Persisted(batch),
-                Ok(Some(why)) => RecordsStored::Failed(batch, why),
-                Err(why) => RecordsStored::Broken(why),
+            let event = match written {
+                Ok(None) => RecordStorageEvent::Persisted(batch),
+                Ok(Some(why)) => RecordStorageEvent::Failed(batch, why),
+                Err(why) => RecordStorageEvent::Fatal(why),
             };
-            let is_broken = matches!(told, RecordsStored::Broken(_));
-            let _ = self.stored.send(told);
-            if is_broken {
+            let is_fatal = matches!(event, RecordStorageEvent::Fatal(_));
+            let _ = self.events.send(event);
+            if is_fatal {
                 break;
             }
         }
@@ -146,28 +146,28 @@ impl Writer {
     /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter. After any
     /// other failure, a failed fsync above all, reading back proves nothing.
     fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
-        let mut used = self.transaction(changes)?;
-        if matches!(used.result, Err(redb::Error::PreviousIo)) {
-            self.store.db.reopen(used.opened)?;
-            used = self.transaction(changes)?;
+        let mut attempt = self.transaction(changes)?;
+        if matches!(attempt.result, Err(redb::Error::PreviousIo)) {
+            self.store.db.reopen(attempt.epoch)?;
+            attempt = self.transaction(changes)?;
         }
-        let Err(error) = used.result else {
+        let Err(error) = attempt.result else {
             self.store.commits += 1;
             return Ok(None);
         };
         let why = error.to_string();
-        if !is_for_want_of_room(&error) {
+        if !is_disk_full(&error) {
             return Err(why);
         }
         self.store
             .db
-            .reopen(used.opened)
+            .reopen(attempt.epoch)
             .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
         let commits = self.commits().map_err(|e| format!("{why}; then {e}"))?;
         if commits == self.store.commits { Ok(Some(why)) } else { Err(why) }
     }
 
-    fn transaction(&self, changes: &[(Id, Change)]) -> Result<Used<()>, String> {
+    fn transaction(&self, changes: &[(Id, Change)]) -> Result<Attempt<()>, String> {
         self.store.db.with(|db| commit(db, changes, self.store.commits + 1))
     }
 
@@ -184,17 +184,17 @@ fn commit(db: &Database, changes: &[(Id, Change)], commits: u64) -> Result<(), r
         let mut index = txn.open_table(INDEX)?;
         let mut blobs = txn.open_table(BLOBS)?;
         for (id, change) in changes {
-            let place = id.as_bytes().as_slice();
+            let key = id.as_bytes().as_slice();
             match change {
-                Change::Write { entry: held, blob } => {
-                    index.insert(place, held.to_row().as_slice())?;
+                Change::Write { entry, blob } => {
+                    index.insert(key, entry.to_row().as_slice())?;
                     if let Some(bytes) = blob {
-                        blobs.insert(place, &**bytes)?;
+                        blobs.insert(key, &**bytes)?;
                     }
                 }
                 Change::Delete => {
-                    index.remove(place)?;
-                    blobs.remove(place)?;
+                    index.remove(key)?;
+                    blobs.remove(key)?;
                 }
             }
         }

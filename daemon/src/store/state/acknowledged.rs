@@ -3,7 +3,7 @@
 //! They only count the writes that no other member has. A missing, outdated or damaged clock makes that count too high, so they
 //! are stored lazily and a damaged row is skipped.
 
-use super::rows::{Row as _, to_row};
+use super::rows::{Checksummed as _, to_row};
 use super::{ACKNOWLEDGED, Storage};
 use chinwag_base::limits::ACKNOWLEDGED_STORE_MS;
 use chinwag_base::{Moment, NodeId};

@@ -3,8 +3,8 @@
 //! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of raw rows from
 //! the table, and decode their batches in parallel. The results can be merged in any order.
 
-use super::rows::Row as _;
-use super::tables::OUT_OF_PLACE;
+use super::rows::Checksummed as _;
+use super::tables::MISPLACED;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};
@@ -36,39 +36,39 @@ pub(super) struct Scanned {
 /// A damaged or misplaced piece of a cell.
 pub(super) struct BadPiece {
     /// The table key under which it was found, with `index`.
-    pub(super) text: String,
+    pub(super) raw_key: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
     /// The key inside the row, if it decodes. A misplaced row is also missing from that cell.
-    names: Option<Key>,
+    inner_key: Option<Key>,
     pub(super) why: String,
 }
 
 /// Reads every piece of every cell.
 pub(super) fn scan(table: &impl Pieces) -> Result<Scanned, redb::Error> {
-    let mut scanned = scan_but(table, &BTreeSet::new())?;
-    for BadPiece { text, names, .. } in &scanned.bad {
-        scanned.keys.insert(text.clone());
-        scanned.keys.extend(names.iter().map(|key| key.as_str().to_owned()));
+    let mut scanned = scan_except(table, &BTreeSet::new())?;
+    for BadPiece { raw_key, inner_key, .. } in &scanned.bad {
+        scanned.keys.insert(raw_key.clone());
+        scanned.keys.extend(inner_key.iter().map(|key| key.as_str().to_owned()));
     }
     if !scanned.keys.is_empty() {
         // The first pass built partial cells from the intact pieces of these keys. Damage is rare, so a second pass is
         // cheap enough.
-        scanned.cells = scan_but(table, &scanned.keys)?.cells;
+        scanned.cells = scan_except(table, &scanned.keys)?.cells;
     }
     Ok(scanned)
 }
 
 /// Reads all cells except those with the `excluded` keys.
-fn scan_but(table: &impl Pieces, but: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
-    let source = Mutex::new(Source { pieces: table.iter()?, kept: None });
+fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
+    let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
     let mut scanned = thread::scope(|scope| {
-        let work = || Source::scan(&source, but);
+        let work = || Source::scan(&source, excluded);
         // If a thread fails to start, the others do its share.
         let others: Vec<_> = (1..threads)
-            .filter_map(|_| thread::Builder::new().name("opening".into()).spawn_scoped(scope, work).ok())
+            .filter_map(|_| thread::Builder::new().name("store-loader".into()).spawn_scoped(scope, work).ok())
             .collect();
         let mut scanned = work()?;
         for other in others {
@@ -78,7 +78,7 @@ fn scan_but(table: &impl Pieces, but: &BTreeSet<String>) -> Result<Scanned, redb
         }
         Ok::<_, redb::Error>(scanned)
     })?;
-    scanned.bad.sort_by(|one, other| (&one.text, one.index).cmp(&(&other.text, other.index)));
+    scanned.bad.sort_by(|one, other| (&one.raw_key, one.index).cmp(&(&other.raw_key, other.index)));
     Ok(scanned)
 }
 
@@ -86,38 +86,38 @@ fn scan_but(table: &impl Pieces, but: &BTreeSet<String>) -> Result<Scanned, redb
 struct Source<'a> {
     pieces: Range<'a, (&'static str, u32), &'static [u8]>,
     /// The first row of the next batch, read ahead to find the end of the last cell.
-    kept: Option<(String, u32, Vec<u8>)>,
+    lookahead: Option<(String, u32, Vec<u8>)>,
 }
 
 impl Source<'_> {
     /// Takes batches until there are none.
-    fn scan(source: &Mutex<Source<'_>>, but: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
+    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
         let (mut scanned, mut batch) = (Scanned::default(), Batch::default());
         loop {
             batch.clear();
             // Poisoned only if redb has panicked on corrupt pages, which fails the whole scan.
-            source.lock().expect("nobody panics who reads a sound store").fill(&mut batch)?;
+            source.lock().expect("unpoisoned, unless the store is corrupt").fill(&mut batch)?;
             if batch.pieces.is_empty() {
                 return Ok(scanned);
             }
-            let cells = batch.cells(but, &mut scanned.bad);
+            let cells = batch.cells(excluded, &mut scanned.bad);
             scanned.cells.append(cells);
         }
     }
 
     /// Takes the next rows, so that all pieces of a cell are in one batch.
     fn fill(&mut self, batch: &mut Batch) -> Result<(), redb::Error> {
-        if let Some((text, index, row)) = self.kept.take() {
-            batch.push(&text, index, &row);
+        if let Some((raw_key, index, row)) = self.lookahead.take() {
+            batch.push(&raw_key, index, &row);
         }
         for piece in &mut self.pieces {
             let (at, row) = piece?;
-            let (text, index) = at.value();
+            let (raw_key, index) = at.value();
             if batch.pieces.len() >= BATCH_ROWS && index == 0 {
-                self.kept = Some((text.to_owned(), index, row.value().to_vec()));
+                self.lookahead = Some((raw_key.to_owned(), index, row.value().to_vec()));
                 break;
             }
-            batch.push(text, index, row.value());
+            batch.push(raw_key, index, row.value());
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl Source<'_> {
 /// Raw rows, in buffers that are reused for the next batch.
 #[derive(Default)]
 struct Batch {
-    texts: String,
+    keys: String,
     rows: Vec<u8>,
     /// For each row: the end of its key in `keys`, its index, and its end in `rows`.
     pieces: Vec<(usize, u32, usize)>,
@@ -134,30 +134,30 @@ struct Batch {
 
 impl Batch {
     fn clear(&mut self) {
-        self.texts.clear();
+        self.keys.clear();
         self.rows.clear();
         self.pieces.clear();
     }
 
-    fn push(&mut self, text: &str, index: u32, row: &[u8]) {
-        self.texts.push_str(text);
+    fn push(&mut self, raw_key: &str, index: u32, row: &[u8]) {
+        self.keys.push_str(raw_key);
         self.rows.extend_from_slice(row);
-        self.pieces.push((self.texts.len(), index, self.rows.len()));
+        self.pieces.push((self.keys.len(), index, self.rows.len()));
     }
 
     /// Decodes the rows into cells.
-    fn cells(&self, but: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> CellStoreBuilder {
+    fn cells(&self, excluded: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> CellStoreBuilder {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
-        let (mut text_from, mut row_from) = (0, 0);
-        for &(text_to, index, row_to) in &self.pieces {
-            let (text, row) = (&self.texts[text_from..text_to], &self.rows[row_from..row_to]);
-            (text_from, row_from) = (text_to, row_to);
-            if !but.is_empty() && but.contains(text) {
+        let (mut key_start, mut row_start) = (0, 0);
+        for &(key_end, index, row_end) in &self.pieces {
+            let (raw_key, row) = (&self.keys[key_start..key_end], &self.rows[row_start..row_end]);
+            (key_start, row_start) = (key_end, row_end);
+            if !excluded.is_empty() && excluded.contains(raw_key) {
                 continue;
             }
             match <(Key, u32, Vec<Part>)>::from_row(row) {
-                Ok((key, at, parts)) if key.as_str() == text && at == index => match &mut last {
+                Ok((key, at, parts)) if key.as_str() == raw_key && at == index => match &mut last {
                     // The pieces of a cell are adjacent.
                     Some((same, cell)) if *same == key => cell.extend(parts),
                     _ => {
@@ -167,11 +167,11 @@ impl Batch {
                     }
                 },
                 piece => bad.push(BadPiece {
-                    text: text.to_owned(),
+                    raw_key: raw_key.to_owned(),
                     index,
                     row: row.to_vec(),
-                    why: piece.as_ref().err().cloned().unwrap_or_else(|| OUT_OF_PLACE.into()),
-                    names: piece.ok().map(|(key, ..)| key),
+                    why: piece.as_ref().err().cloned().unwrap_or_else(|| MISPLACED.into()),
+                    inner_key: piece.ok().map(|(key, ..)| key),
                 }),
             }
         }

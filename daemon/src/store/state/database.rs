@@ -20,7 +20,7 @@ pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta")
 #[derive(Debug)]
 pub(crate) struct SafeDatabase(Option<Database>);
 
-const OPEN: &str = "nobody uses the database after it was closed";
+const OPEN: &str = "an open database, because it is not used after `close`";
 
 impl SafeDatabase {
     /// Closes and unlocks the file, which can then be opened again.
@@ -72,7 +72,7 @@ pub(crate) fn open_database(
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
-    let db = SafeDatabase::from(guarded(path, || Ok(create()?))?);
+    let db = SafeDatabase::from(read_guarded(path, || Ok(create()?))?);
     check_format(&*db, path, format)?;
     Ok((db, is_new))
 }
@@ -92,7 +92,10 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
 }
 
 /// Runs `read`, and converts errors and panics to a `Failure`. redb may panic on corrupt pages.
-pub(crate) fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, Failure> {
+pub(crate) fn read_guarded<T>(
+    path: &Path,
+    read: impl FnOnce() -> Result<T, ReadError>,
+) -> Result<T, Failure> {
     // After a panic the caller drops the whole store, so no inconsistent state is used.
     let why = match catch_quietly(read) {
         Ok(Ok(found)) => return Ok(found),
@@ -152,7 +155,7 @@ fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<
         let Some(meta) = table(&db.begin_read()?, META)? else { return Ok(Some(format)) };
         Ok(meta.get("format")?.map(|v| v.value()))
     };
-    match guarded(path, read)? {
+    match read_guarded(path, read)? {
         Some(found) if found == format => Ok(()),
         Some(found) => Err(other_format(path, found, format)),
         None => Err(unreadable(path, "it is a redb database, but not one of chinwag's")),
@@ -161,7 +164,7 @@ fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<
 
 /// Whether a commit failed because the disk or the quota is full. Only then is it safe to reopen the database and
 /// continue.
-pub(crate) fn is_for_want_of_room(error: &redb::Error) -> bool {
+pub(crate) fn is_disk_full(error: &redb::Error) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
 }

@@ -6,10 +6,10 @@
 use super::cells::{Pieces, scan};
 use super::database::{ReadError, table};
 use super::invites::OpenInvite;
-use super::rows::Row as _;
+use super::rows::Checksummed as _;
 use super::tables::{read_copy, read_head, scan_log};
 use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
-use super::{guarded, journal, open_database};
+use super::{journal, open_database, read_guarded};
 use chinwag_api::{CheckedStore, Failure};
 use chinwag_base::{Key, ReplicaId};
 use chinwag_crdt::{Audit, CellStoreBuilder, Replica};
@@ -25,12 +25,12 @@ pub(crate) struct Snapshot {
     txn: ReadTransaction,
     journal: Box<journal::Content>,
     /// Keeps the writer from closing the database.
-    lease: Arc<()>,
+    readers: Arc<()>,
 }
 
 /// The result of examining a store.
 #[derive(Debug, Default)]
-pub(crate) struct Examined {
+pub(crate) struct ExaminedStore {
     /// Row counts, and a summary of the recovered state.
     pub(crate) counts: CheckedStore,
     /// The location and the damage of each bad row.
@@ -44,23 +44,23 @@ pub(crate) struct Examined {
 
 impl Snapshot {
     /// Takes a snapshot of the store at `path`. No commit may run during this call.
-    pub(super) fn take(db: &Database, path: &Path, lease: Arc<()>) -> Result<Self, redb::Error> {
+    pub(super) fn take(db: &Database, path: &Path, readers: Arc<()>) -> Result<Self, redb::Error> {
         let txn = db.begin_read()?;
-        Ok(Snapshot { journal: Box::new(journal::Content::read(path, &txn)?), txn, lease })
+        Ok(Snapshot { journal: Box::new(journal::Content::read(path, &txn)?), txn, readers })
     }
 
     /// Reads the whole snapshot, which takes as much time and memory as a start.
     ///
     /// # Errors
     /// If a read fails, or both copies of the checkpoint's metadata are damaged.
-    pub(crate) fn examine(self, path: &Path) -> Result<Examined, Failure> {
-        let Snapshot { txn, journal, lease } = self;
-        guarded(path, || {
-            let mut examined = Examined::default();
+    pub(crate) fn examine(self, path: &Path) -> Result<ExaminedStore, Failure> {
+        let Snapshot { txn, journal, readers } = self;
+        read_guarded(path, || {
+            let mut examined = ExaminedStore::default();
             let recovered = read(&txn, &journal, &mut examined)?;
             // The replay needs no database, so the writer may close it.
-            drop((txn, lease));
-            live_again(&mut examined, recovered);
+            drop((txn, readers));
+            recover_and_audit(&mut examined, recovered);
             Ok(examined)
         })
     }
@@ -70,7 +70,7 @@ impl Snapshot {
 ///
 /// # Errors
 /// If it is unreadable or has another format.
-pub(crate) fn examine(path: &Path) -> Result<Option<Examined>, Failure> {
+pub(crate) fn examine(path: &Path) -> Result<Option<ExaminedStore>, Failure> {
     if !path.exists() {
         return Ok(None);
     }
@@ -78,15 +78,15 @@ pub(crate) fn examine(path: &Path) -> Result<Option<Examined>, Failure> {
     if is_new {
         return Ok(None);
     }
-    guarded(path, || Ok(Snapshot::take(&db, path, Arc::new(()))?))?.examine(path).map(Some)
+    read_guarded(path, || Ok(Snapshot::take(&db, path, Arc::new(()))?))?.examine(path).map(Some)
 }
 
 fn read(
     txn: &ReadTransaction,
     journal: &journal::Content,
-    examined: &mut Examined,
+    examined: &mut ExaminedStore,
 ) -> Result<Recovered, ReadError> {
-    let Examined { counts, bad, .. } = examined;
+    let ExaminedStore { counts, bad, .. } = examined;
     let mut recovered = Recovered::default();
     if let Some(pieces) = table(txn, CHECKPOINT)? {
         counts.checkpoint_rows = pieces.len()?;
@@ -98,7 +98,7 @@ fn read(
         counts.cell_rows = pieces.len()?;
         let scanned = scan(&pieces)?;
         for piece in scanned.bad {
-            bad.push(format!("{}, piece {} of its cell: {}", piece.text, piece.index, piece.why));
+            bad.push(format!("{}, piece {} of its cell: {}", piece.raw_key, piece.index, piece.why));
         }
         recovered.checkpoint.damaged.extend(scanned.keys.into_iter().flat_map(Key::try_from));
         recovered.checkpoint.cells = scanned.cells;
@@ -140,7 +140,7 @@ fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
 }
 
 /// Recovers a replica as a start would, and audits it.
-fn live_again(examined: &mut Examined, Recovered { checkpoint, rows, .. }: Recovered) {
+fn recover_and_audit(examined: &mut ExaminedStore, Recovered { checkpoint, rows, .. }: Recovered) {
     let mut expected = rows.first().map_or(0, |(first, _)| (*first).min(checkpoint.position + 1));
     for (position, _) in &rows {
         if *position > expected {

@@ -69,7 +69,7 @@ impl Faults {
 }
 
 impl FaultyFile {
-    fn room(&self) -> io::Result<()> {
+    fn check_writable(&self) -> io::Result<()> {
         assert!(!self.faults.panics.load(SeqCst), "the pages contradict each other");
         if self.faults.is_full.load(SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
@@ -88,7 +88,7 @@ impl StorageBackend for FaultyFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.room()?;
+        self.check_writable()?;
         self.file.set_len(len)
     }
 
@@ -102,7 +102,7 @@ impl StorageBackend for FaultyFile {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         drop(self.faults.hangs.lock().unwrap());
-        self.room()?;
+        self.check_writable()?;
         self.file.write(offset, data)
     }
 

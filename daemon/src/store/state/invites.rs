@@ -5,7 +5,7 @@
 //! even for a bound key: that joiner needs a new invite.
 
 use super::INVITES;
-use super::rows::Row;
+use super::rows::Checksummed as _;
 use chinwag_base::auth::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
 use chinwag_base::{InviteProof, NodeId, Role, WallTime};
@@ -52,7 +52,7 @@ impl OpenInvite {
 
 /// The proof that a joiner sends of its invite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct JoinerProof {
     /// Made with the invite's key, for these two nodes.
     pub(crate) proof: InviteProof,
     /// The joiner.
@@ -63,7 +63,7 @@ pub(crate) struct Shown {
 
 /// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Redeemed {
+pub(crate) enum RedeemOutcome {
     /// The joiner's key is durably bound to the invite. It gets this grant (the time is the invite's end), and this proof that the inviter
     /// knows the secret.
     Admitted(Offer, WallTime, InviteProof),
@@ -98,14 +98,14 @@ pub(super) fn add(
 }
 
 /// Whether the invite that the proof was made with is stored.
-pub(super) fn knows(txn: &ReadTransaction, shown: &Shown) -> Result<bool, redb::Error> {
+pub(super) fn is_known(txn: &ReadTransaction, shown: &JoinerProof) -> Result<bool, redb::Error> {
     Ok(find(&txn.open_table(INVITES)?, shown)?.is_some())
 }
 
 /// The key that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
 fn find(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
-    shown: &Shown,
+    shown: &JoinerProof,
 ) -> Result<Option<InviteKey>, redb::Error> {
     for row in table.iter()? {
         let Ok(bytes) = <[u8; 32]>::try_from(row?.0.value()) else { continue };
@@ -117,22 +117,26 @@ fn find(
     Ok(None)
 }
 
-pub(super) fn redeem(txn: &WriteTransaction, shown: &Shown, now: WallTime) -> Result<Redeemed, redb::Error> {
+pub(super) fn redeem(
+    txn: &WriteTransaction,
+    shown: &JoinerProof,
+    now: WallTime,
+) -> Result<RedeemOutcome, redb::Error> {
     let mut table = txn.open_table(INVITES)?;
-    let Some(key) = find(&table, shown)? else { return Ok(Redeemed::Unknown) };
+    let Some(key) = find(&table, shown)? else { return Ok(RedeemOutcome::Unknown) };
     let row = table.get(key.as_bytes().as_slice())?.map(|row| OpenInvite::from_row(row.value()));
-    let Some(Ok(mut invite)) = row else { return Ok(Redeemed::Unknown) };
+    let Some(Ok(mut invite)) = row else { return Ok(RedeemOutcome::Unknown) };
     if !invite.is_open(now) {
-        return Ok(Redeemed::Expired);
+        return Ok(RedeemOutcome::Expired);
     }
-    let Shown { joiner, inviter, .. } = *shown;
+    let JoinerProof { joiner, inviter, .. } = *shown;
     let admitted =
-        Redeemed::Admitted(invite.offer.clone(), invite.not_after, key.inviter_proof(&joiner, &inviter));
+        RedeemOutcome::Admitted(invite.offer.clone(), invite.not_after, key.inviter_proof(&joiner, &inviter));
     if invite.bound.contains(&joiner) {
         return Ok(admitted);
     }
     if invite.bound.len() >= invite.uses as usize {
-        return Ok(Redeemed::Used);
+        return Ok(RedeemOutcome::Used);
     }
     invite.bound.push(joiner);
     table.insert(key.as_bytes().as_slice(), invite.to_row().as_slice())?;

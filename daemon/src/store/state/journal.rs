@@ -19,8 +19,8 @@
 //! file of its own, written after each fsync of the journal. So the rows that it counts were durable. It is never synced, which
 //! would double the time of a commit: after a power cut it may count too few.
 
-use super::database::{META, is_for_want_of_room, table};
-use super::rows::{Row as _, to_row};
+use super::database::{META, is_disk_full, table};
+use super::rows::{Checksummed as _, to_row};
 use super::tables::{self, BadLogRow, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
@@ -100,12 +100,12 @@ impl Journal {
         let path = path_of(store);
         let file = FileBackend::new(open_private(&path)?)?;
         let mut bytes = std::fs::read(&path)?;
-        let content = Content::parse(&bytes, ids).up_to(&read_end_mark(store), ids);
+        let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
         // Existing blocks are written again: the last process may have ended before its fsync, or because that failed.
         bytes.resize(JOURNAL_BYTES_MAX, 0);
         for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
             match file.write(offset, page).map_err(redb::Error::from) {
-                Err(error) if is_for_want_of_room(&error) => break,
+                Err(error) if is_disk_full(&error) => break,
                 written => written?,
             }
         }
@@ -126,13 +126,13 @@ impl Journal {
     /// # Errors
     /// If it is unknown whether the disk has them.
     pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
-        let Content { id, end, rows: held, .. } = &mut self.content;
+        let Content { id, end, rows: existing, .. } = &mut self.content;
         if identity(&self.path).ok() != Some(self.identity) {
             return Ok(false);
         }
-        let Ok(earlier) = held.len().try_into() else { return Ok(false) };
+        let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
         let block = Batch { id: *id, earlier, first, rows: rows.into() }.to_block();
-        let follows = held.last().is_none_or(|(last, _)| last + 1 == first);
+        let follows = existing.last().is_none_or(|(last, _)| last + 1 == first);
         if !follows || block.len() > JOURNAL_BLOCK_BYTES_MAX || *end + block.len() > self.capacity {
             return Ok(false);
         }
@@ -140,13 +140,13 @@ impl Journal {
             // A copy-on-write file system needs space even to overwrite. It may have written all but the padding.
             let mut found = vec![0; block.len()];
             self.file.read(*end as u64, &mut found)?;
-            let is_absent = is_for_want_of_room(&error) && Batch::from_block(&found, &[*id]).is_none();
+            let is_absent = is_disk_full(&error) && Batch::from_block(&found, &[*id]).is_none();
             return if is_absent { Ok(false) } else { Err(error) };
         }
         self.file.sync_data()?;
         *end += block.len();
-        held.extend((first..).zip(rows.iter().cloned()));
-        if let (Some(file), Ok(earlier)) = (&self.end_mark, held.len().try_into()) {
+        existing.extend((first..).zip(rows.iter().cloned()));
+        if let (Some(file), Ok(earlier)) = (&self.end_mark, existing.len().try_into()) {
             let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
             // The rows are durable without it.
             let _ = write_all_at(file, &mark.to_block(), 0);
@@ -200,7 +200,7 @@ impl Content {
             bytes => bytes?,
         };
         let ids = ids(txn)?;
-        Ok(Content::parse(&bytes, &ids).up_to(&read_end_mark(store), &ids))
+        Ok(Content::parse(&bytes, &ids).with_end_mark(&read_end_mark(store), &ids))
     }
 
     fn parse(bytes: &[u8], ids: &[u64]) -> Self {
@@ -217,7 +217,7 @@ impl Content {
     }
 
     /// Adds the rows that the end mark counts and the journal lacks, as lost.
-    fn up_to(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
+    fn with_end_mark(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
         if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
             self.lose_rows_before(
                 &mark,

@@ -31,7 +31,7 @@ mod examine;
 pub(crate) mod faulty;
 mod invites;
 mod journal;
-mod meter;
+mod metrics;
 pub(crate) mod replaced;
 pub(crate) mod rows;
 mod storage;
@@ -39,17 +39,17 @@ mod tables;
 mod writer;
 
 pub(crate) use acknowledged::AcknowledgedClocks;
-pub(crate) use examine::{Examined, Snapshot, examine};
-pub(crate) use invites::{Offer, OpenInvite, Redeemed, Shown};
+pub(crate) use examine::{ExaminedStore, Snapshot, examine};
+pub(crate) use invites::{JoinerProof, Offer, OpenInvite, RedeemOutcome};
 pub(crate) use journal::path_of as journal_path;
-pub(crate) use meter::Meter;
-pub(crate) use storage::{Compacted, Jobs, Storage, Stored};
+pub(crate) use metrics::CommitMetrics;
+pub(crate) use storage::{Compacted, PendingWriter, Storage, StorageEvent};
 
 use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
 use chinwag_gossip::Recovered;
-use database::{META, ReadError, SafeDatabase, guarded, open_database, unreadable};
+use database::{META, ReadError, SafeDatabase, open_database, read_guarded, unreadable};
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ const CACHE_BYTES: usize = 32 * 1024 * 1024;
 /// An open store. [`Store::load`] reads its replicated state.
 #[derive(Debug)]
 pub(crate) struct Opened {
-    /// The database, to be handed to [`Jobs::start`].
+    /// The database, to be handed to [`PendingWriter::start`].
     pub(crate) store: Store,
     /// This process's generation, already durable.
     pub(crate) generation: Generation,
@@ -102,11 +102,11 @@ pub(crate) struct Store {
 /// If it cannot be read or written, is corrupt, or has another format. The file is left as it is.
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
-    let ids = guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
+    let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids).map_err(|e| unreadable(&journal_path(path), &e.to_string()))?;
     let mut opened =
         Opened { store: Store { db, journal, path: path.to_owned() }, generation: Generation::default() };
-    guarded(path, || opened.begin(now, entropy))?;
+    read_guarded(path, || opened.begin(now, entropy))?;
     Ok(opened)
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
         return Ok(0);
     }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
-    guarded(path, || {
+    read_guarded(path, || {
         let journal = journal::Content::read(path, &db.begin_read()?)?;
         // Recovery may write, so the transaction is aborted.
         let txn = db.begin_write()?;
@@ -158,7 +158,7 @@ impl Store {
     /// # Errors
     /// If the store cannot be read or written, or is corrupt.
     pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<BadRow>), Failure> {
-        guarded(&self.path, || {
+        read_guarded(&self.path, || {
             let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
             txn.set_quick_repair(true);
             let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;

@@ -53,11 +53,11 @@ pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<S
 fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64) -> Result<Saved, String> {
     let path = dir.join(file_name(now));
     let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
-    let held: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
+    let used_bytes: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
     let mut file = open_private(&path).map_err(failed)?;
     let end = end_of_lines(&mut file).map_err(failed)?;
-    let [room, for_overwritten] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(held));
-    let appended = append(&mut file, end, replaced, room, for_overwritten);
+    let [budget, overwritten_budget] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(used_bytes));
+    let appended = append(&mut file, end, replaced, budget, overwritten_budget);
     if !matches!(appended, Ok(true)) {
         // The batch will not be committed. If this fails, the extra lines are harmless.
         let _ = file.set_len(end);
@@ -66,7 +66,7 @@ fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64)
         return Err(format!(
             "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
             dir.display(),
-            held >> 20,
+            used_bytes >> 20,
             bytes_max >> 20
         ));
     }
@@ -80,8 +80,8 @@ fn append(
     file: &mut File,
     end: u64,
     replaced: &[Replaced],
-    room: u64,
-    for_overwritten: u64,
+    budget: u64,
+    overwritten_budget: u64,
 ) -> std::io::Result<bool> {
     file.set_len(end)?;
     file.seek(SeekFrom::Start(end))?;
@@ -90,11 +90,11 @@ fn append(
     for replaced in replaced {
         // Each line is an export of its own, so the file is valid wherever a crash ends it.
         let line = export::encode([&cell(replaced)]);
-        if replaced.is_overwritten && bytes + line.len() as u64 > for_overwritten {
+        if replaced.is_overwritten && bytes + line.len() as u64 > overwritten_budget {
             continue;
         }
         bytes += line.len() as u64;
-        if bytes > room {
+        if bytes > budget {
             return Ok(false);
         }
         lines.write_all(line.as_bytes())?;
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn each_day_has_a_file_of_lines_as_export_writes_them() {
+    fn values_are_saved_in_daily_files_in_the_export_format() {
         let dir = tempfile::tempdir().unwrap();
         let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
         let value = Read::Register { value: text("v"), siblings: Vec::new() };
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_not_saved_in_part() {
+    fn a_batch_over_the_limit_saves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
         let many: Vec<Replaced> = (0..10).map(|n| counter("m", n)).collect();
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_tried_again_leaves_its_values_once() {
+    fn a_retried_batch_saves_its_values_once() {
         let dir = tempfile::tempdir().unwrap();
         save(dir.path(), &[counter("n", 7)], NOON).unwrap();
         for _ in 0..3 {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A value that is stored with a checksum.
-pub(crate) trait Row: Serialize + DeserializeOwned {
+pub(crate) trait Checksummed: Serialize + DeserializeOwned {
     fn to_row(&self) -> Vec<u8> {
         to_row(self)
     }
@@ -22,7 +22,7 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> Row for T {}
+impl<T: Serialize + DeserializeOwned> Checksummed for T {}
 
 /// Encodes a value with its checksum.
 pub(crate) fn to_row(value: &impl Serialize) -> Vec<u8> {

@@ -1,9 +1,9 @@
 //! The handle on the writer thread: the jobs that it accepts, and the events that it reports.
 
 use super::acknowledged::Clocks;
-use super::invites::{OpenInvite, Redeemed, Shown};
+use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use super::writer::Writer;
-use super::{Meter, Snapshot, Store};
+use super::{CommitMetrics, Snapshot, Store};
 use chinwag_base::WallTime;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// An event from the writer thread to the driver.
 #[derive(Debug)]
-pub(crate) enum Stored {
+pub(crate) enum StorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
     /// The batch is certainly not on disk; with the error.
@@ -32,7 +32,7 @@ pub(crate) enum Stored {
     /// The result of a test write.
     Probed(Result<(), String>),
     /// The content of the disk is unknown. The process must exit.
-    Broken(String),
+    Fatal(String),
 }
 
 /// A handle on the writer thread.
@@ -42,7 +42,7 @@ pub(crate) enum Stored {
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     jobs: Sender<Job>,
-    meter: Meter,
+    metrics: CommitMetrics,
     progress: Progress,
 }
 
@@ -58,7 +58,7 @@ pub(super) enum Job {
         checkpoint: Box<Checkpoint>,
         cut: u64,
     },
-    EndInvites,
+    RevokeInvites,
     FlushInvites(oneshot::Sender<Result<(), String>>),
     Acknowledged(Clocks),
     Close,
@@ -77,11 +77,11 @@ pub(super) enum Job {
         reply: oneshot::Sender<Result<bool, String>>,
     },
     Redeem {
-        shown: Shown,
+        proof: JoinerProof,
         now: WallTime,
         /// Set by the transaction.
-        redeemed: Redeemed,
-        reply: oneshot::Sender<Result<Redeemed, String>>,
+        redeemed: RedeemOutcome,
+        reply: oneshot::Sender<Result<RedeemOutcome, String>>,
     },
 }
 
@@ -97,30 +97,30 @@ impl Job {
 }
 
 /// The queue of a [`Storage`] whose writer thread has not started, because the store is still loading.
-pub(crate) struct Jobs {
+pub(crate) struct PendingWriter {
     queue: Receiver<Job>,
-    stored: mpsc::UnboundedSender<Stored>,
+    events: mpsc::UnboundedSender<StorageEvent>,
     storage: Storage,
 }
 
-impl Jobs {
+impl PendingWriter {
     /// Starts the writer thread on `store`.
     ///
     /// # Errors
     /// If the system refuses a thread.
     pub(crate) fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
-        let Jobs { queue, stored, storage: Storage { meter, progress, .. } } = self;
-        let writer = Writer::new(store, stored, meter, progress);
+        let PendingWriter { queue, events, storage: Storage { metrics, progress, .. } } = self;
+        let writer = Writer::new(store, events, metrics, progress);
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
     }
 }
 
 impl Storage {
-    /// Creates a handle that queues jobs until [`Jobs::start`]. The thread will report to `stored`.
-    pub(crate) fn new(stored: mpsc::UnboundedSender<Stored>) -> (Self, Jobs) {
-        let ((jobs, queue), (meter, progress)) = (channel(), Default::default());
-        let storage = Storage { jobs, meter, progress };
-        (storage.clone(), Jobs { queue, stored, storage })
+    /// Creates a handle that queues jobs until [`PendingWriter::start`]. The thread will report to `events`.
+    pub(crate) fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
+        let ((jobs, queue), (metrics, progress)) = (channel(), Default::default());
+        let storage = Storage { jobs, metrics, progress };
+        (storage.clone(), PendingWriter { queue, events, storage })
     }
 
     /// The writer thread's progress, for the health check.
@@ -129,7 +129,7 @@ impl Storage {
     }
 
     /// Requests a test write if the thread has been idle for a while: only a write proves that the disk works. The result
-    /// is a [`Stored`].
+    /// is a [`StorageEvent`].
     pub(crate) fn probe(&self) {
         if self.progress.idle().is_some_and(|idle| idle.as_millis() as u64 >= DISK_PROBE_MS) {
             self.send(Job::Probe);
@@ -137,26 +137,26 @@ impl Storage {
     }
 
     /// The histograms of commit times and sizes.
-    pub(crate) fn meter(&self) -> &Meter {
-        &self.meter
+    pub(crate) fn metrics(&self) -> &CommitMetrics {
+        &self.metrics
     }
 
-    /// Saves the `replaced` values, then appends `rows` to the log from position `first`. The result is a [`Stored`].
+    /// Saves the `replaced` values, then appends `rows` to the log from position `first`. The result is a [`StorageEvent`].
     pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
         self.send(Job::Commit { batch, first, rows, replaced });
     }
 
-    /// Writes a checkpoint, and deletes the rows that it covers, up to `cut`. The result is a [`Stored`].
+    /// Writes a checkpoint, and deletes the rows that it covers, up to `cut`. The result is a [`StorageEvent`].
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }
 
-    /// Replaces the members' last acknowledged clocks. There is no answer.
+    /// Replaces the members' last acknowledged clocks. No event reports the result.
     pub(super) fn store_acknowledged(&self, clocks: Clocks) {
         self.send(Job::Acknowledged(clocks));
     }
 
-    /// Takes a read snapshot. The result is a [`Stored`], ordered with those of commits.
+    /// Takes a read snapshot. The result is a [`StorageEvent`], ordered with those of commits.
     pub(crate) fn snapshot(&self) {
         self.send(Job::Snapshot);
     }
@@ -168,8 +168,8 @@ impl Storage {
     }
 
     /// Revokes all open invites. If the write fails, the next transaction revokes them before it redeems any.
-    pub(crate) fn end_invites(&self) {
-        self.send(Job::EndInvites);
+    pub(crate) fn revoke_invites(&self) {
+        self.send(Job::RevokeInvites);
     }
 
     /// Waits until the revocation of the invites is durable.
@@ -177,9 +177,9 @@ impl Storage {
     /// # Errors
     /// If the disk refuses.
     pub(crate) async fn flush_invites(&self) -> Result<(), String> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         self.send(Job::FlushInvites(reply));
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
+        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
     /// Stores an invite. Returns false if too many are open.
@@ -192,19 +192,19 @@ impl Storage {
         invite: OpenInvite,
         now: WallTime,
     ) -> Result<bool, String> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         self.send(Job::AddInvite { secret, invite, now, added: false, reply });
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
+        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
     /// Redeems an invite: on `Admitted` the joiner is bound to it, durably.
     ///
     /// # Errors
     /// If the disk refuses; nothing is bound then.
-    pub(crate) async fn redeem(&self, shown: Shown, now: WallTime) -> Result<Redeemed, String> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Job::Redeem { shown, now, redeemed: Redeemed::Unknown, reply });
-        answer.await.unwrap_or_else(|_| Err("the store is closed".into()))
+    pub(crate) async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, String> {
+        let (reply, result) = oneshot::channel();
+        self.send(Job::Redeem { proof, now, redeemed: RedeemOutcome::Unknown, reply });
+        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
     /// Stops the writer thread after the queued jobs. Later jobs are refused.
@@ -213,7 +213,7 @@ impl Storage {
     }
 
     fn send(&self, job: Job) {
-        // The thread exits early only after it has reported `Broken`, which ends the process.
+        // The thread exits early only after it has reported `Fatal`, which ends the process.
         let _ = self.jobs.send(job);
     }
 }

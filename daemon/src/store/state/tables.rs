@@ -6,7 +6,7 @@
 
 use super::cells::{BadPiece, Pieces, Scanned, scan};
 use super::database::ReadError;
-use super::rows::{Row as _, to_row};
+use super::rows::{Checksummed as _, to_row};
 use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
 use chinwag_base::{Digest, Key};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Row, Session};
@@ -26,7 +26,7 @@ struct Head {
 }
 
 /// Pending removals or damaged keys per row.
-const NOTES_PER_PIECE: usize = 1_024;
+const ITEMS_PER_PIECE: usize = 1_024;
 /// Bytes of a cell's parts in one piece, unless a part alone has more.
 const PIECE_BYTES: usize = 128 * 1024;
 /// The key prefixes of the two copies of the metadata.
@@ -34,8 +34,8 @@ pub(super) const COPIES: [&str; 2] = ["", "copy of "];
 
 const HEAD: &str = "head";
 const CLOCK: &str = "clock";
-const PROMISED: &str = "promised";
-const DOOMED: &str = "doomed";
+const TRANSFER_CLOCK: &str = "promised";
+const PENDING_REMOVALS: &str = "doomed";
 const DAMAGED: &str = "damaged";
 /// Omitted after a cell was lost.
 const DIGEST: &str = "digest";
@@ -65,26 +65,22 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     }
     drop(cells);
 
-    let Checkpoint {
-        position,
-        clock,
-        session,
-        unsettled,
-        digest,
-        pending_removals: doomed,
-        damaged,
-        cells: _,
-    } = checkpoint;
-    let bare = session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
-    let head = Head { position: *position, session: bare, unsettled: *unsettled };
+    let Checkpoint { position, clock, session, unsettled, digest, pending_removals, damaged, cells: _ } =
+        checkpoint;
+    let without_clock =
+        session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
+    let head = Head { position: *position, session: without_clock, unsettled: *unsettled };
     let damaged: Vec<&Key> = damaged.iter().collect();
     let mut lists: Vec<(&str, Vec<Vec<u8>>)> = vec![(HEAD, vec![to_row(&head)])];
     lists.push((CLOCK, clock.pieces().map(|piece| to_row(&piece)).collect()));
-    let promised = session.iter().flat_map(|session| session.clock.pieces());
-    lists.push((PROMISED, promised.map(|piece| to_row(&piece)).collect()));
-    lists.push((DOOMED, doomed.chunks(NOTES_PER_PIECE).map(|notes| to_row(&notes)).collect()));
+    let transfer_clock = session.iter().flat_map(|session| session.clock.pieces());
+    lists.push((TRANSFER_CLOCK, transfer_clock.map(|piece| to_row(&piece)).collect()));
+    lists.push((
+        PENDING_REMOVALS,
+        pending_removals.chunks(ITEMS_PER_PIECE).map(|removals| to_row(&removals)).collect(),
+    ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
-    lists.push((DAMAGED, damaged.chunks(NOTES_PER_PIECE).map(|keys| to_row(&keys)).collect()));
+    lists.push((DAMAGED, damaged.chunks(ITEMS_PER_PIECE).map(|keys| to_row(&keys)).collect()));
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
     for copy in COPIES {
@@ -114,16 +110,16 @@ pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
 /// Groups items into pieces of about [`PIECE_BYTES`].
 fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
-    let mut room = 0;
+    let mut remaining = 0;
     for item in items {
         let weight = weight(&item);
         match pieces.last_mut() {
-            Some(piece) if weight <= room => {
-                room -= weight;
+            Some(piece) if weight <= remaining => {
+                remaining -= weight;
                 piece.push(item);
             }
             _ => {
-                room = PIECE_BYTES.saturating_sub(weight);
+                remaining = PIECE_BYTES.saturating_sub(weight);
                 pieces.push(vec![item]);
             }
         }
@@ -138,9 +134,9 @@ pub(super) fn read(
     bad_rows: &mut Vec<BadRow>,
 ) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
-    let known = head.damaged.len();
+    let damaged_before = head.damaged.len();
     let cells = read_cells(txn, &mut head.damaged, bad_rows)?;
-    if head.damaged.len() > known {
+    if head.damaged.len() > damaged_before {
         // The digest included the lost cells.
         head.digest = None;
         // The damaged keys are recorded in the transaction that removes their rows, or a crash would forget them.
@@ -168,15 +164,15 @@ pub(super) fn read_head(table: &impl Pieces) -> Result<Checkpoint, ReadError> {
 pub(super) fn read_copy(table: &impl Pieces, copy: &str) -> Result<Checkpoint, ReadError> {
     let head: Head = list(table, copy, HEAD)?
         .pop()
-        .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is not there".into()))?;
-    let promised = read_clock(table, copy, PROMISED)?;
+        .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is missing".into()))?;
+    let transfer_clock = read_clock(table, copy, TRANSFER_CLOCK)?;
     Ok(Checkpoint {
         position: head.position,
         clock: read_clock(table, copy, CLOCK)?,
-        session: head.session.map(|session| Session { clock: promised, ..session }),
+        session: head.session.map(|session| Session { clock: transfer_clock, ..session }),
         unsettled: head.unsettled,
         digest: list::<Digest>(table, copy, DIGEST)?.pop(),
-        pending_removals: list::<Vec<(Dot, Key)>>(table, copy, DOOMED)?.concat(),
+        pending_removals: list::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         damaged: list::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
         cells: Vec::new(),
     })
@@ -211,8 +207,8 @@ fn read_cells(
     let mut table = txn.open_table(CELLS)?;
     let Scanned { cells, bad, keys } = scan(&table)?;
     let mut quarantine = txn.open_table(QUARANTINE)?;
-    for BadPiece { text, index, row, why, .. } in bad {
-        let at = [b"cells", text.as_bytes(), &index.to_be_bytes()].concat();
+    for BadPiece { raw_key, index, row, why, .. } in bad {
+        let at = [b"cells", raw_key.as_bytes(), &index.to_be_bytes()].concat();
         quarantine.insert(at.as_slice(), row.as_slice())?;
         bad_rows.push(BadRow { table: "cells", why });
     }
@@ -223,7 +219,7 @@ fn read_cells(
     Ok(cells)
 }
 
-pub(super) const OUT_OF_PLACE: &str = "the row stands in another one's place";
+pub(super) const MISPLACED: &str = "the row is stored under the wrong key";
 
 /// A damaged row of the log: its position, its bytes, and a description of the damage.
 pub(super) type BadLogRow = (u64, Vec<u8>, String);
@@ -258,11 +254,7 @@ pub(super) fn scan_log(
         match <(u64, Row)>::from_row(bytes.value()) {
             Ok((at, row)) if at == position => rows.push((position, row)),
             row => {
-                bad.push((
-                    position,
-                    bytes.value().to_vec(),
-                    row.err().unwrap_or_else(|| OUT_OF_PLACE.into()),
-                ));
+                bad.push((position, bytes.value().to_vec(), row.err().unwrap_or_else(|| MISPLACED.into())));
                 rows.push((position, Row::Lost));
             }
         }

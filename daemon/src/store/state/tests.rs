@@ -17,13 +17,15 @@ use tokio::sync::mpsc;
 pub(super) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 /// A directory that lasts as long as the test, and a store's path in it.
-pub(super) fn place() -> (tempfile::TempDir, PathBuf) {
+pub(super) fn temp_store() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store.redb");
     (dir, path)
 }
 
-pub(super) fn start(store: Store) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<Stored>) {
+pub(super) fn start(
+    store: Store,
+) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
     let (report, stored) = mpsc::unbounded_channel();
     let (storage, jobs) = Storage::new(report);
     (storage, jobs.start(store).unwrap(), stored)
@@ -91,15 +93,15 @@ async fn commit_from(mut first: u64, store: Store, batches: Vec<Vec<Arc<Entry>>>
     for (i, batch) in batches.into_iter().enumerate() {
         storage.commit(BatchId(i as u64), first, rows(&batch), Vec::new());
         first += batch.len() as u64;
-        assert!(matches!(stored.recv().await, Some(Stored::Persisted(BatchId(b))) if b == i as u64));
+        assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(b))) if b == i as u64));
     }
     drop(storage);
     thread.join().unwrap();
 }
 
 #[tokio::test]
-async fn what_was_persisted_is_there_again_in_order() {
-    let (_dir, path) = place();
+async fn committed_entries_are_recovered_in_order() {
+    let (_dir, path) = temp_store();
     let opened = open(&path, NOW, 1).unwrap();
     assert!(logged(&opened).is_empty());
     let first = opened.generation;
@@ -116,8 +118,8 @@ async fn what_was_persisted_is_there_again_in_order() {
 }
 
 #[tokio::test]
-async fn a_bad_row_is_set_aside_and_the_rest_is_kept() {
-    let (_dir, path) = place();
+async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
+    let (_dir, path) = temp_store();
     commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
     alter(&path, |txn| {
         let mut log = txn.open_table(ROWS).unwrap();
@@ -131,20 +133,20 @@ async fn a_bad_row_is_set_aside_and_the_rest_is_kept() {
     assert_eq!(logged(&opened).len(), 8);
     let lost: Vec<u64> =
         opened.state.rows.iter().filter(|(_, row)| *row == LogRow::Lost).map(|(at, _)| *at).collect();
-    assert_eq!(lost, [4, 5], "whatever came around them is known to be incomplete");
-    let whys: Vec<&str> = opened.bad_rows.iter().map(|b| b.why.as_str()).collect();
-    assert_eq!(whys, ["the checksum is wrong", "the row is cut short"]);
+    assert_eq!(lost, [4, 5], "the gaps are explicit");
+    let reasons: Vec<&str> = opened.bad_rows.iter().map(|b| b.why.as_str()).collect();
+    assert_eq!(reasons, ["the checksum is wrong", "the row is cut short"]);
     drop(opened);
     let again = open(&path, NOW, 3).unwrap();
-    assert!(again.bad_rows.is_empty(), "it is told once, and kept in the quarantine");
+    assert!(again.bad_rows.is_empty(), "rows are reported once, and stay in the quarantine");
     let txn = again.store.db.begin_read().unwrap();
     assert_eq!(txn.open_table(QUARANTINE).unwrap().iter().unwrap().count(), 2);
 }
 
 #[test]
 fn another_format_is_refused_and_no_byte_changes() {
-    for (format, says) in [(FORMAT + 1, "newer chinwagd"), (FORMAT - 1, "older chinwagd")] {
-        let (_dir, path) = place();
+    for (format, expected) in [(FORMAT + 1, "newer chinwagd"), (FORMAT - 1, "older chinwagd")] {
+        let (_dir, path) = temp_store();
         drop(open(&path, NOW, 1).unwrap());
         alter(&path, |txn| {
             txn.open_table(META).unwrap().insert("format", format).unwrap();
@@ -154,7 +156,7 @@ fn another_format_is_refused_and_no_byte_changes() {
         for error in
             [open(&path, NOW, 2).unwrap_err(), live_keys(&path).unwrap_err(), examine(&path).unwrap_err()]
         {
-            assert!(error.message.contains(says), "{error}");
+            assert!(error.message.contains(expected), "{error}");
             assert_eq!(error.exit().code(), 4);
             let names = |command| error.tries.iter().any(|hint| hint.contains(command));
             assert_eq!(names("chinwag export") && names("chinwag import"), format < FORMAT, "{error}");
@@ -164,8 +166,8 @@ fn another_format_is_refused_and_no_byte_changes() {
 }
 
 #[test]
-fn what_is_no_store_is_refused_and_left_alone() {
-    let (dir, path) = place();
+fn a_foreign_file_is_refused_and_unchanged() {
+    let (dir, path) = temp_store();
     let text = b"this is not a database at all, but somebody's letter".repeat(200);
     std::fs::write(&path, &text).unwrap();
     let error = open(&path, NOW, 1).unwrap_err();
@@ -182,13 +184,13 @@ fn what_is_no_store_is_refused_and_left_alone() {
 
 /// Corruption gives an error or fewer entries, but never a panic or a wrong entry.
 #[tokio::test]
-async fn flipped_bytes_are_noticed() {
-    let (dir, path) = place();
+async fn random_corruption_never_yields_a_wrong_entry() {
+    let (dir, path) = temp_store();
     let all = entries(200);
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
     let whole = std::fs::read(&path).unwrap();
     let (mut refused, mut lost) = (0, 0);
-    // Damage in one place, and single bits all over the file.
+    // Damage in one temp_store, and single bits all over the file.
     let places = |seed: u64, n: u64| (seed * 64 + n).wrapping_mul(0x9e37_79b9_7f4a_7c15) % whole.len() as u64;
     for i in 0..300 {
         let mut bytes = whole.clone();
@@ -211,30 +213,33 @@ async fn flipped_bytes_are_noticed() {
 
 /// Damage in redb's list of free pages shows only when a write allocates one.
 #[tokio::test]
-async fn a_write_that_meets_pages_that_contradict_each_other_ends_the_process_with_a_word() {
-    let (_dir, path) = place();
+async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
+    let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
     let store = faulty_store(&path, &faults);
     let (storage, thread, mut stored) = start(store);
     faults.panics.store(true, std::sync::atomic::Ordering::SeqCst);
     // Too large for the journal.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
-    let Some(Stored::Broken(why)) = stored.recv().await else { panic!("it is told") };
+    let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
     assert!(why.contains("contradict"), "{why}");
     thread.join().expect("the thread has not panicked");
 }
 
 #[tokio::test]
-async fn an_invite_is_redeemed_once_but_repeated_for_the_same_key() {
-    let (_dir, path) = place();
+async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
+    let (_dir, path) = temp_store();
     let (storage, thread, _stored) = start(open(&path, NOW, 1).unwrap().store);
     let secret = Secret::from_bytes([1; 10]);
     let shown = |secret: Secret, joiner: u8| {
         let (joiner, inviter) = (node(joiner), node(9));
-        Shown { proof: secret.key().joiner_proof(&joiner, &inviter), joiner, inviter }
+        JoinerProof { proof: secret.key().joiner_proof(&joiner, &inviter), joiner, inviter }
     };
-    let admitted =
-        Redeemed::Admitted(Offer::MEMBER, NOW.plus_ms(1_000), secret.key().inviter_proof(&node(2), &node(9)));
+    let admitted = RedeemOutcome::Admitted(
+        Offer::MEMBER,
+        NOW.plus_ms(1_000),
+        secret.key().inviter_proof(&node(2), &node(9)),
+    );
     let invite = OpenInvite {
         offer: Offer::MEMBER,
         created: NOW,
@@ -244,33 +249,37 @@ async fn an_invite_is_redeemed_once_but_repeated_for_the_same_key() {
     };
     assert_eq!(storage.add_invite(secret, invite, NOW).await, Ok(true));
     let unknown = Secret::from_bytes([2; 10]);
-    assert_eq!(storage.redeem(shown(unknown, 2), NOW).await, Ok(Redeemed::Unknown));
-    let stolen = Shown { joiner: node(3), ..shown(secret, 2) };
-    assert_eq!(storage.redeem(stolen, NOW).await, Ok(Redeemed::Unknown), "a proof is its maker's alone");
-    assert_eq!(storage.redeem(shown(secret, 2), NOW.plus_ms(1_001)).await, Ok(Redeemed::Expired));
+    assert_eq!(storage.redeem(shown(unknown, 2), NOW).await, Ok(RedeemOutcome::Unknown));
+    let stolen = JoinerProof { joiner: node(3), ..shown(secret, 2) };
+    assert_eq!(
+        storage.redeem(stolen, NOW).await,
+        Ok(RedeemOutcome::Unknown),
+        "a proof is bound to its joiner"
+    );
+    assert_eq!(storage.redeem(shown(secret, 2), NOW.plus_ms(1_001)).await, Ok(RedeemOutcome::Expired));
     let set_back = WallTime::from_unix_ms(NOW.unix_ms() - 3_600_000);
     assert_eq!(
         storage.redeem(shown(secret, 2), set_back).await,
-        Ok(Redeemed::Expired),
+        Ok(RedeemOutcome::Expired),
         "its clock was ahead"
     );
     assert_eq!(storage.redeem(shown(secret, 2), NOW).await, Ok(admitted.clone()));
-    assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(Redeemed::Used));
+    assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(RedeemOutcome::Used));
     drop(storage);
     thread.join().unwrap();
 
     let (storage, _thread, _stored) = start(open(&path, NOW, 2).unwrap().store);
-    assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(Redeemed::Used), "durably");
+    assert_eq!(storage.redeem(shown(secret, 3), NOW).await, Ok(RedeemOutcome::Used), "durably");
     assert_eq!(storage.redeem(shown(secret, 2), NOW).await, Ok(admitted));
     let ended = NOW.plus_ms(1_001);
     for joiner in [2, 3] {
         let redeemed = storage.redeem(shown(secret, joiner), ended).await;
-        assert_eq!(redeemed, Ok(Redeemed::Expired), "for a bound key too");
+        assert_eq!(redeemed, Ok(RedeemOutcome::Expired), "for a bound key too");
     }
 }
 
 /// A replica that uses every field of a checkpoint, and has a cell of many pieces.
-pub(super) fn rich() -> Replica {
+pub(super) fn complex_replica() -> Replica {
     let me = |n| ReplicaId { node: node(n), generation: Generation::new(7) };
     let (mut one, mut other) = (Replica::new(me(1)), Replica::new(me(2)));
     let value = |text: &str| text.as_bytes().to_vec().try_into().unwrap();
@@ -290,9 +299,9 @@ pub(super) fn rich() -> Replica {
         one.stage_local(&[op], NOW).unwrap();
         one.commit();
     }
-    other.stage_local(&[Op::Set { key: key("doomed"), value: value("x") }], NOW).unwrap();
+    other.stage_local(&[Op::Set { key: key("removed"), value: value("x") }], NOW).unwrap();
     other.commit();
-    other.stage_local(&[Op::Delete { key: key("doomed"), kind: None }], NOW).unwrap();
+    other.stage_local(&[Op::Delete { key: key("removed"), kind: None }], NOW).unwrap();
     one.stage_remote((*other.staged()[0]).clone(), NOW);
     one.commit();
     one.begin_transfer(TransferContext { clock: other.clock().clone(), ..TransferContext::default() });
@@ -302,7 +311,7 @@ pub(super) fn rich() -> Replica {
 }
 
 /// Writes a checkpoint, and returns the writer's event.
-async fn check(store: Store, checkpoint: Checkpoint, cut: u64) -> Stored {
+async fn write_checkpoint(store: Store, checkpoint: Checkpoint, cut: u64) -> StorageEvent {
     let (storage, thread, mut stored) = start(store);
     storage.checkpoint(Box::new(checkpoint), cut);
     let answer = stored.recv().await.unwrap();
@@ -313,8 +322,8 @@ async fn check(store: Store, checkpoint: Checkpoint, cut: u64) -> Stored {
 
 /// The clock is stored both in the log and in the checkpoint.
 #[tokio::test]
-async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
-    let (_dir, path) = place();
+async fn a_transfer_clock_larger_than_one_row_is_recovered() {
+    let (_dir, path) = temp_store();
     let mut clock = Clock::new();
     for n in 0..=CLOCK_REPLICAS_MAX as u64 {
         let generation = Generation::new(u64::MAX - (n << 32));
@@ -329,9 +338,9 @@ async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
 
     let (storage, thread, mut stored) = start(open(&path, NOW, 1).unwrap().store);
     storage.commit(BatchId(1), 1, rows.clone(), Vec::new());
-    assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
     storage.checkpoint(Box::new(checkpoint), 0);
-    assert!(matches!(stored.recv().await, Some(Stored::Checkpointed)));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Checkpointed)));
     drop(storage);
     thread.join().unwrap();
     let opened = open(&path, NOW, 2).unwrap();
@@ -343,8 +352,8 @@ async fn a_promise_with_more_lives_than_fit_a_row_is_stored() {
 /// Compares the store with `MemoryStore`.
 #[tokio::test]
 async fn a_checkpoint_is_read_as_it_was_written() {
-    let (_dir, path) = place();
-    let mut replica = rich();
+    let (_dir, path) = temp_store();
+    let mut replica = complex_replica();
     let mut memory = MemoryStore::default();
     let all = entries(20);
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
@@ -353,7 +362,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     let checkpoint = replica.checkpoint();
     assert!(checkpoint.pending_removals.len() == 1 && checkpoint.session.is_some() && checkpoint.unsettled);
     let store = open(&path, NOW, 2).unwrap().store;
-    assert!(matches!(check(store, checkpoint.clone(), 12).await, Stored::Checkpointed));
+    assert!(matches!(write_checkpoint(store, checkpoint.clone(), 12).await, StorageEvent::Checkpointed));
     memory.checkpoint(checkpoint, 12);
     let opened = open(&path, NOW, 3).unwrap();
     assert!(opened.bad_rows.is_empty());
@@ -367,7 +376,10 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     }
     replica.abort_transfer();
     let checkpoint = replica.checkpoint();
-    assert!(matches!(check(opened.store, checkpoint.clone(), u64::MAX).await, Stored::Checkpointed));
+    assert!(matches!(
+        write_checkpoint(opened.store, checkpoint.clone(), u64::MAX).await,
+        StorageEvent::Checkpointed
+    ));
     memory.checkpoint(checkpoint, u64::MAX);
     let opened = open(&path, NOW, 4).unwrap();
     assert_eq!(opened.state, memory.read());
@@ -377,7 +389,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
 }
 
 /// Flips a bit in one row.
-fn spoil(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32)) {
+fn corrupt(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32)) {
     alter(path, |txn| {
         let mut table = txn.open_table(table).unwrap();
         let mut row = table.get(at).unwrap().unwrap().value().to_vec();
@@ -388,14 +400,14 @@ fn spoil(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32
 
 /// Corrupts one piece of a cell and the first copy of the metadata. Only that cell is lost.
 #[tokio::test]
-async fn a_damaged_cell_is_known_and_what_is_kept_twice_survives() {
-    let (_dir, path) = place();
-    let mut replica = rich();
+async fn a_damaged_cell_is_marked_and_metadata_survives_in_its_copy() {
+    let (_dir, path) = temp_store();
+    let mut replica = complex_replica();
     let whole = replica.checkpoint();
-    check(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
-    spoil(&path, CELLS, ("many", 2));
-    spoil(&path, CHECKPOINT, ("clock", 0));
-    spoil(&path, CHECKPOINT, ("head", 0));
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
+    corrupt(&path, CELLS, ("many", 2));
+    corrupt(&path, CHECKPOINT, ("clock", 0));
+    corrupt(&path, CHECKPOINT, ("head", 0));
     for generation in 2..4 {
         let opened = open(&path, NOW, generation).unwrap();
         let state = opened.state.checkpoint;
@@ -406,16 +418,16 @@ async fn a_damaged_cell_is_known_and_what_is_kept_twice_survives() {
         assert_eq!((damaged, opened.bad_rows.len()), (vec!["many"], usize::from(generation == 2)));
         assert_eq!(kept, 4, "count, large, reset and small");
     }
-    spoil(&path, CHECKPOINT, ("clock", 0));
-    spoil(&path, CHECKPOINT, ("copy of clock", 0));
+    corrupt(&path, CHECKPOINT, ("clock", 0));
+    corrupt(&path, CHECKPOINT, ("copy of clock", 0));
     let error = open(&path, NOW, 5).unwrap_err();
     assert!(error.to_string().contains("damaged in two places"), "{error}");
 }
 
 #[tokio::test]
-async fn a_cell_under_another_key_is_not_believed() {
-    let (_dir, path) = place();
-    check(open(&path, NOW, 1).unwrap().store, rich().checkpoint(), 0).await;
+async fn a_misplaced_cell_marks_both_keys_as_damaged() {
+    let (_dir, path) = temp_store();
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     alter(&path, |txn| {
         let mut cells = txn.open_table(CELLS).unwrap();
         let row = cells.remove(("small", 0)).unwrap().unwrap().value().to_vec();
@@ -429,7 +441,7 @@ async fn a_cell_under_another_key_is_not_believed() {
 /// The store has several batches of rows, with multi-row cells and map fields among them.
 #[tokio::test]
 async fn a_large_store_is_read_by_several_threads() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let value = |text: String| text.into_bytes().try_into().unwrap();
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
     for n in 0..10_000 {
@@ -449,7 +461,7 @@ async fn a_large_store_is_read_by_several_threads() {
         }
     }
     let whole = replica.checkpoint();
-    check(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
     let opened = open(&path, NOW, 2).unwrap();
     assert_eq!(opened.bad_rows, []);
     assert_eq!(opened.state.checkpoint, whole.clone().with(whole.cells.clone().into()));
@@ -461,9 +473,9 @@ async fn a_large_store_is_read_by_several_threads() {
     );
     drop(opened.store);
 
-    spoil(&path, CELLS, ("app0/00003", 0));
-    spoil(&path, CELLS, ("app1/set01000", 1));
-    spoil(&path, CELLS, ("app2/09998", 0));
+    corrupt(&path, CELLS, ("app0/00003", 0));
+    corrupt(&path, CELLS, ("app1/set01000", 1));
+    corrupt(&path, CELLS, ("app2/09998", 0));
     // A field's row in the place of another's: both are damaged.
     alter(&path, |txn| {
         let mut cells = txn.open_table(CELLS).unwrap();
@@ -487,8 +499,8 @@ async fn a_large_store_is_read_by_several_threads() {
 
 /// Peers keep the record of the highest generation, so one that lies years ahead would lock the node out.
 #[test]
-fn a_damaged_generation_is_not_continued() {
-    let (_dir, path) = place();
+fn a_damaged_generation_is_replaced_from_the_wall_clock() {
+    let (_dir, path) = temp_store();
     let first = open(&path, NOW, 1).unwrap().generation;
     for bit in 0..64 {
         alter(&path, |txn| {
@@ -500,13 +512,13 @@ fn a_damaged_generation_is_not_continued() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_without_room_changes_nothing() {
-    let (_dir, path) = place();
+async fn a_checkpoint_on_a_full_disk_changes_nothing() {
+    let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
     let store = faulty_store(&path, &faults);
     faults.is_full.store(true, std::sync::atomic::Ordering::SeqCst);
-    let answer = check(store, rich().checkpoint(), 0).await;
-    assert!(matches!(answer, Stored::CheckpointFailed(_)), "{answer:?}");
+    let answer = write_checkpoint(store, complex_replica().checkpoint(), 0).await;
+    assert!(matches!(answer, StorageEvent::CheckpointFailed(_)), "{answer:?}");
     let opened = open(&path, NOW, 2).unwrap();
     assert!(opened.state.checkpoint.cells.is_empty());
     commit(opened.store, vec![entries(3)]).await;
@@ -517,48 +529,48 @@ async fn snapshot(store: Store) -> (Snapshot, std::thread::JoinHandle<()>) {
     let (storage, thread, mut stored) = start(store);
     storage.snapshot();
     match stored.recv().await {
-        Some(Stored::Snapshot(Ok(snapshot))) => (snapshot, thread),
+        Some(StorageEvent::Snapshot(Ok(snapshot))) => (snapshot, thread),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
-async fn an_examination_finds_what_a_start_would() {
-    let (_dir, path) = place();
-    assert!(examine(&path).unwrap().is_none() && !path.exists(), "a look makes nothing");
-    let mut replica = rich();
-    check(open(&path, NOW, 1).unwrap().store, replica.checkpoint(), 0).await;
+async fn examine_reports_damage_without_changing_the_store() {
+    let (_dir, path) = temp_store();
+    assert!(examine(&path).unwrap().is_none() && !path.exists(), "examine creates no file");
+    let mut replica = complex_replica();
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, replica.checkpoint(), 0).await;
     commit_from(replica.position() + 1, open(&path, NOW, 2).unwrap().store, vec![entries(20)]).await;
-    let well = examine(&path).unwrap().unwrap();
-    assert!(well.bad.is_empty() && well.gaps.is_empty() && well.audit.is_clean(), "{well:?}");
-    assert_eq!((well.checkpoint_agrees, well.counts.unrepaired), (Some(true), 0));
-    assert_eq!((well.counts.log_rows, well.counts.notes), (20, 1));
-    assert_eq!(well.counts.position, replica.position() + 20);
+    let clean = examine(&path).unwrap().unwrap();
+    assert!(clean.bad.is_empty() && clean.gaps.is_empty() && clean.audit.is_clean(), "{clean:?}");
+    assert_eq!((clean.checkpoint_agrees, clean.counts.unrepaired), (Some(true), 0));
+    assert_eq!((clean.counts.log_rows, clean.counts.notes), (20, 1));
+    assert_eq!(clean.counts.position, replica.position() + 20);
     let (running, thread) = snapshot(open(&path, NOW, 3).unwrap().store).await;
     let running = running.examine(&path).unwrap();
     thread.join().unwrap();
-    let digests = |found: &Examined| (found.counts.digest, found.counts.clock_digest);
-    assert_eq!(digests(&running), digests(&well), "a running daemon's too");
+    let digests = |found: &ExaminedStore| (found.counts.digest, found.counts.clock_digest);
+    assert_eq!(digests(&running), digests(&clean), "a running daemon's too");
 
-    spoil(&path, CELLS, ("many", 2));
-    spoil(&path, CHECKPOINT, ("copy of clock", 0));
+    corrupt(&path, CELLS, ("many", 2));
+    corrupt(&path, CHECKPOINT, ("copy of clock", 0));
     let bad = examine(&path).unwrap().unwrap();
     assert_eq!(bad.bad.len(), 2, "{:?}", bad.bad);
     assert!(bad.bad[0].starts_with("the copy of clock") && bad.bad[1].starts_with("many, piece 2"));
     assert_eq!(bad.checkpoint_agrees, Some(false), "a cell is not there");
     assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 2, "nothing was set aside");
     let opened = open(&path, NOW, 4).unwrap();
-    assert_eq!(opened.state.checkpoint.digest, None, "it was that of more than is left");
+    assert_eq!(opened.state.checkpoint.digest, None, "the digest included the lost cell");
     drop(opened);
     let after = examine(&path).unwrap().unwrap();
     assert_eq!((after.bad.len(), after.counts.unrepaired, after.counts.quarantined_rows), (0, 1, 1));
 }
 
 #[tokio::test]
-async fn rows_that_are_gone_are_missed() {
-    let (_dir, path) = place();
-    check(open(&path, NOW, 1).unwrap().store, rich().checkpoint(), 0).await;
-    let position = rich().position();
+async fn examine_detects_missing_log_rows_and_cells() {
+    let (_dir, path) = temp_store();
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
+    let position = complex_replica().position();
     commit_from(position + 1, open(&path, NOW, 2).unwrap().store, vec![entries(9)]).await;
     alter(&path, |txn| {
         txn.open_table(ROWS).unwrap().retain(|at, _| ![position + 1, position + 4].contains(&at)).unwrap();
@@ -570,8 +582,8 @@ async fn rows_that_are_gone_are_missed() {
 }
 
 #[tokio::test]
-async fn a_compaction_gives_room_back_and_loses_nothing() {
-    let (_dir, path) = place();
+async fn compaction_shrinks_the_file_and_loses_nothing() {
+    let (_dir, path) = temp_store();
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
     for n in 0..400 {
         let (key, value) = (format!("k{n}").parse().unwrap(), vec![7; 16 * 1024].try_into().unwrap());
@@ -591,7 +603,7 @@ async fn a_compaction_gives_room_back_and_loses_nothing() {
     storage.snapshot();
     let mut reader = None;
     while reader.is_none() {
-        if let Some(Stored::Snapshot(snapshot)) = stored.recv().await {
+        if let Some(StorageEvent::Snapshot(snapshot)) = stored.recv().await {
             reader = Some(snapshot.unwrap());
         }
     }
@@ -616,14 +628,14 @@ async fn a_compaction_gives_room_back_and_loses_nothing() {
 async fn on_a_faulty_disk(
     path: &Path,
     faults: &Arc<Faults>,
-) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<Stored>) {
-    check(open(path, NOW, 1).unwrap().store, rich().checkpoint(), 0).await;
+) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
+    write_checkpoint(open(path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     start(faulty_store(path, faults))
 }
 
 #[tokio::test]
-async fn a_compaction_without_room_loses_nothing_and_the_store_goes_on() {
-    let (_dir, path) = place();
+async fn compaction_on_a_full_disk_fails_without_losing_data() {
+    let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
     let (storage, thread, mut stored) = on_a_faulty_disk(&path, &faults).await;
     faults.is_full.store(true, std::sync::atomic::Ordering::SeqCst);
@@ -632,9 +644,9 @@ async fn a_compaction_without_room_loses_nothing_and_the_store_goes_on() {
     let why = answer.await.unwrap().unwrap_err();
     assert!(why.contains("no storage space") || why.contains("space"), "{why}");
     faults.is_full.store(false, std::sync::atomic::Ordering::SeqCst);
-    let position = rich().position();
+    let position = complex_replica().position();
     storage.commit(BatchId(7), position + 1, rows(&entries(3)), Vec::new());
-    assert!(matches!(stored.recv().await, Some(Stored::Persisted(BatchId(7)))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(7)))));
     drop(storage);
     thread.join().unwrap();
     let found = examine(&path).unwrap().unwrap();
@@ -643,12 +655,12 @@ async fn a_compaction_without_room_loses_nothing_and_the_store_goes_on() {
 }
 
 #[tokio::test]
-async fn an_examination_of_a_disk_that_fails_is_an_error_and_no_finding() {
-    let (_dir, path) = place();
+async fn examine_returns_an_error_if_the_disk_is_unreadable() {
+    let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
     let (storage, thread, mut stored) = on_a_faulty_disk(&path, &faults).await;
     storage.snapshot();
-    let Some(Stored::Snapshot(Ok(snapshot))) = stored.recv().await else { panic!("it is shown") };
+    let Some(StorageEvent::Snapshot(Ok(snapshot))) = stored.recv().await else { panic!("a snapshot") };
     faults.reads.store(usize::MAX, std::sync::atomic::Ordering::SeqCst);
     let failure = snapshot.examine(&path).unwrap_err();
     assert!(failure.because.iter().any(|why| why.contains("the sector cannot be read")), "{failure}");
@@ -658,7 +670,7 @@ async fn an_examination_of_a_disk_that_fails_is_an_error_and_no_finding() {
 
 /// A disk that hangs returns no error, so only the time that a write takes shows it.
 #[tokio::test]
-async fn a_write_that_does_not_end_is_noticed() {
+async fn a_hanging_write_is_reported_as_stuck() {
     let dir = tempfile::tempdir().unwrap();
     let faults = Arc::new(Faults::default());
     let (storage, thread, mut stored) = on_a_faulty_disk(&dir.path().join("store.redb"), &faults).await;
@@ -673,7 +685,7 @@ async fn a_write_that_does_not_end_is_noticed() {
         assert_eq!(storage.progress().stuck(), None, "it may take a while");
         assert!(storage.progress().stuck_at(soon()).is_some());
     }
-    assert!(matches!(stored.recv().await, Some(Stored::Persisted(BatchId(7)))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(7)))));
     while storage.progress().idle().is_none() {
         std::thread::yield_now();
     }

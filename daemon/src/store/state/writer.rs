@@ -1,11 +1,12 @@
 //! The writer thread: takes all queued jobs, commits them atomically, and reports the results.
 
-use super::database::{META, is_for_want_of_room, open_database};
-use super::invites::{self, Redeemed, Shown};
+use super::database::{META, is_disk_full, open_database};
+use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::replaced::Saved;
-use super::storage::{Job, Stored};
+use super::storage::{Job, StorageEvent};
 use super::{
-    CACHE_BYTES, Compacted, FORMAT, INVITES, Meter, Snapshot, Store, acknowledged, journal, replaced, tables,
+    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, INVITES, Snapshot, Store, acknowledged, journal, replaced,
+    tables,
 };
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_crdt::Row;
@@ -19,27 +20,27 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// The polling interval while waiting for snapshots to be dropped.
-const READERS_EVERY: Duration = Duration::from_millis(5);
+const READERS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) struct Writer {
     store: Store,
-    stored: mpsc::UnboundedSender<Stored>,
-    /// Whether the disk has refused a [`Job::EndInvites`].
-    must_end_invites: bool,
+    events: mpsc::UnboundedSender<StorageEvent>,
+    /// Whether the disk has refused a [`Job::RevokeInvites`].
+    must_revoke_invites: bool,
     /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
-    lease: Arc<()>,
-    meter: Meter,
+    readers: Arc<()>,
+    metrics: CommitMetrics,
     progress: Progress,
 }
 
 impl Writer {
     pub(super) fn new(
         store: Store,
-        stored: mpsc::UnboundedSender<Stored>,
-        meter: Meter,
+        events: mpsc::UnboundedSender<StorageEvent>,
+        metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        Writer { store, stored, must_end_invites: false, lease: Arc::default(), meter, progress }
+        Writer { store, events, must_revoke_invites: false, readers: Arc::default(), metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
@@ -51,9 +52,9 @@ impl Writer {
             {
                 jobs.push(job);
             }
-            let ends = jobs.iter().any(|job| matches!(job, Job::Close));
-            if std::mem::take(&mut self.must_end_invites) {
-                jobs.insert(0, Job::EndInvites);
+            let is_closing = jobs.iter().any(|job| matches!(job, Job::Close));
+            if std::mem::take(&mut self.must_revoke_invites) {
+                jobs.insert(0, Job::RevokeInvites);
             }
             let mut saved = Vec::new();
             let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job, &mut saved)).collect();
@@ -65,11 +66,11 @@ impl Writer {
             let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved)))
                 .unwrap_or_else(|_panic| Err("the pages of the store contradict each other".into()));
             self.progress.end();
-            if let Err(broken) = written {
-                let _ = self.stored.send(Stored::Broken(broken));
+            if let Err(error) = written {
+                let _ = self.events.send(StorageEvent::Fatal(error));
                 return;
             }
-            if ends {
+            if is_closing {
                 break;
             }
         }
@@ -80,11 +81,11 @@ impl Writer {
     fn prepare(&self, job: Job, all_saved: &mut Vec<Saved>) -> Option<Job> {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
-            Job::Redeem { shown, reply, .. } if matches!(self.knows(&shown), Ok(false)) => {
-                let _ = reply.send(Ok(Redeemed::Unknown));
+            Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
+                let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
             // Taken between commits, so it includes exactly the reported ones.
-            Job::Snapshot => drop(self.stored.send(Stored::Snapshot(self.show()))),
+            Job::Snapshot => drop(self.events.send(StorageEvent::Snapshot(self.snapshot()))),
             // Values that a state transfer replaces are saved first.
             Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
                 self.progress.begin(COMMIT_STUCK_MS);
@@ -95,7 +96,7 @@ impl Writer {
                         all_saved.push(saved);
                         return Some(job);
                     }
-                    Err(why) => drop(self.stored.send(Stored::NotSaved(batch, why))),
+                    Err(why) => drop(self.events.send(StorageEvent::NotSaved(batch, why))),
                 }
             }
             job => return Some(job),
@@ -107,32 +108,31 @@ impl Writer {
         self.store.path.parent().expect("a directory, because the path is that of a file")
     }
 
-    fn knows(&self, shown: &Shown) -> Result<bool, redb::Error> {
-        invites::knows(&self.store.db.begin_read()?, shown)
+    fn is_invite_known(&self, proof: &JoinerProof) -> Result<bool, redb::Error> {
+        invites::is_known(&self.store.db.begin_read()?, proof)
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
     fn write(&mut self, jobs: Vec<Job>, saved: Vec<Saved>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
-        let begun = Instant::now();
+        let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
-            Ok(()) => self.measure(&jobs, begun.elapsed()),
+            Ok(()) => self.record_metrics(&jobs, started.elapsed()),
             Err(_) => saved.into_iter().rev().for_each(Saved::undo),
         }
         for job in jobs {
             let result = result.clone();
-            let told = match job {
-                Job::Commit { batch, .. } => {
-                    result.map_or_else(|why| Stored::Failed(batch, why), |()| Stored::Persisted(batch))
-                }
+            let event = match job {
+                Job::Commit { batch, .. } => result
+                    .map_or_else(|why| StorageEvent::Failed(batch, why), |()| StorageEvent::Persisted(batch)),
                 Job::Checkpoint { .. } => {
-                    result.map_or_else(Stored::CheckpointFailed, |()| Stored::Checkpointed)
+                    result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed)
                 }
-                Job::Probe => Stored::Probed(result),
-                Job::EndInvites => {
-                    self.must_end_invites = result.is_err();
+                Job::Probe => StorageEvent::Probed(result),
+                Job::RevokeInvites => {
+                    self.must_revoke_invites = result.is_err();
                     continue;
                 }
                 Job::AddInvite { added, reply, .. } => {
@@ -149,7 +149,7 @@ impl Writer {
                 }
                 Job::Acknowledged(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
             };
-            let _ = self.stored.send(told);
+            let _ = self.events.send(event);
         }
         for job in compactions {
             if let Job::Compact { cut, reply } = job {
@@ -160,14 +160,16 @@ impl Writer {
         Ok(())
     }
 
-    fn measure(&self, jobs: &[Job], took: Duration) {
+    fn record_metrics(&self, jobs: &[Job], elapsed: Duration) {
         let rows =
             jobs.iter().flat_map(|job| if let Job::Commit { rows, .. } = job { &rows[..] } else { &[] });
         let writes = |row: &Row| if let Row::Bundle(bundle) = row { bundle.entries().len() } else { 1 };
         match rows.map(writes).sum() {
-            _ if jobs.iter().any(|job| matches!(job, Job::Checkpoint { .. })) => self.meter.checkpoint(took),
+            _ if jobs.iter().any(|job| matches!(job, Job::Checkpoint { .. })) => {
+                self.metrics.checkpoint(elapsed)
+            }
             0 => {}
-            writes => self.meter.commit(took, writes),
+            writes => self.metrics.commit(elapsed, writes),
         }
     }
 
@@ -185,7 +187,7 @@ impl Writer {
         }
         let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
         let why = error.to_string();
-        if !is_for_want_of_room(&error) {
+        if !is_disk_full(&error) {
             return Err(why);
         }
         self.reopen(&why)?;
@@ -201,13 +203,13 @@ impl Writer {
             match job {
                 Job::Commit { first, rows, .. } => tables::append(&txn, (*first..).zip(&*rows))?,
                 Job::Checkpoint { checkpoint, cut } => tables::write(&txn, checkpoint, *cut)?,
-                Job::EndInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
+                Job::RevokeInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
                 Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
                 Job::AddInvite { secret, invite, now, added, .. } => {
                     *added = invites::add(&txn, secret, invite, *now)?;
                 }
-                Job::Redeem { shown, now, redeemed, .. } => *redeemed = invites::redeem(&txn, shown, *now)?,
+                Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
                 // Done before or after.
                 Job::Close | Job::Snapshot | Job::Compact { .. } | Job::FlushInvites(_) => {}
             }
@@ -232,14 +234,14 @@ impl Writer {
         Ok(())
     }
 
-    fn show(&self) -> Result<Snapshot, String> {
-        Snapshot::take(&self.store.db, &self.store.path, self.lease.clone()).map_err(|e| e.to_string())
+    fn snapshot(&self) -> Result<Snapshot, String> {
+        Snapshot::take(&self.store.db, &self.store.path, self.readers.clone()).map_err(|e| e.to_string())
     }
 
     /// A snapshot keeps the file locked. Reading one takes seconds at most.
     fn wait_for_readers(&self) {
-        while Arc::strong_count(&self.lease) > 1 {
-            std::thread::sleep(READERS_EVERY);
+        while Arc::strong_count(&self.readers) > 1 {
+            std::thread::sleep(READERS_POLL_INTERVAL);
         }
     }
 
@@ -248,15 +250,15 @@ impl Writer {
     /// # Errors
     /// If the content of the disk is unknown.
     fn compact(&mut self, cut: u64) -> Result<Result<Compacted, String>, String> {
-        if Arc::strong_count(&self.lease) > 1 {
-            return Ok(Err("somebody is reading it: a check is under way".into()));
+        if Arc::strong_count(&self.readers) > 1 {
+            return Ok(Err("a check is under way, and is reading the store".into()));
         }
-        let before = self.length();
+        let before = self.file_len();
         match self.try_compact(cut) {
-            Ok(()) => Ok(Ok(Compacted { before, after: self.length() })),
+            Ok(()) => Ok(Ok(Compacted { before, after: self.file_len() })),
             Err(error) => {
                 let why = error.to_string();
-                if !is_for_want_of_room(&error) {
+                if !is_disk_full(&error) {
                     return Err(why);
                 }
                 // A compaction moves pages and loses none, whichever of its commits was the last.
@@ -279,7 +281,7 @@ impl Writer {
         }
     }
 
-    fn length(&self) -> u64 {
+    fn file_len(&self) -> u64 {
         std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
     }
 }

@@ -2,8 +2,10 @@
 
 use super::*;
 use crate::store::state::faulty::{Faults, alter};
-use crate::store::state::tests::{NOW, entries, faulty_store, logged, open, place, rich, rows, start};
-use crate::store::state::{Stored, examine, live_keys};
+use crate::store::state::tests::{
+    NOW, complex_replica, entries, faulty_store, logged, open, rows, start, temp_store,
+};
+use crate::store::state::{StorageEvent, examine, live_keys};
 use chinwag_gossip::BatchId;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -33,7 +35,7 @@ fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
 
 /// The log that a start would find if the running writer were killed now.
 fn log_after_crash(path: &Path) -> Vec<Row> {
-    let (_dir, copy) = place();
+    let (_dir, copy) = temp_store();
     std::fs::copy(path, &copy).unwrap();
     for file in [path_of, end_mark_path].into_iter().filter(|file| file(path).exists()) {
         std::fs::copy(file(path), file(&copy)).unwrap();
@@ -99,7 +101,7 @@ proptest! {
 
 #[test]
 fn rows_survive_repeated_crashes_and_a_torn_block_is_overwritten() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let all = entries(6);
     append_and_crash(&path, 1, &rows(&all[..2]));
     let end_mark = read_end_mark(&path);
@@ -116,7 +118,7 @@ fn rows_survive_repeated_crashes_and_a_torn_block_is_overwritten() {
 
 #[test]
 fn a_damaged_block_is_reported_once_and_quarantined() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     append_and_crash(&path, 1, &rows(&entries(3)));
     damage(&path, 1);
     assert_eq!(examine(&path).unwrap().unwrap().bad, ["position 2 of the log: the checksum is wrong"]);
@@ -142,10 +144,10 @@ fn rows_that_are_lost_with_the_end_of_the_journal_are_reported_once() {
     let [cut, zeroed, garbled] =
         [vec![], vec![0; JOURNAL_BYTES_MAX / 2], vec![0x5a; 4_096]].map(keep_one_block);
     let deleted = |journal: &Path| std::fs::remove_file(journal).unwrap();
-    for (harm, left) in [(&deleted as &dyn Fn(&Path), 0), (&cut, 1), (&zeroed, 1), (&garbled, 1)] {
-        let (_dir, path) = place();
+    for (corrupt, left) in [(&deleted as &dyn Fn(&Path), 0), (&cut, 1), (&zeroed, 1), (&garbled, 1)] {
+        let (_dir, path) = temp_store();
         append_and_crash(&path, 1, &rows(&entries(4)));
-        harm(&path_of(&path));
+        corrupt(&path_of(&path));
         assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 4 - left);
         for reported in [4 - left, 0] {
             let opened = open(&path, NOW, 2).unwrap();
@@ -155,17 +157,17 @@ fn rows_that_are_lost_with_the_end_of_the_journal_are_reported_once() {
 }
 
 #[tokio::test]
-async fn a_journal_that_is_deleted_or_cut_while_open_loses_nothing_after_the_next_commit() {
+async fn a_commit_restores_the_rows_of_a_deleted_or_truncated_journal() {
     let cut = |journal: PathBuf| std::fs::write(journal, "");
-    for harm in [std::fs::remove_file::<PathBuf> as fn(PathBuf) -> io::Result<()>, cut] {
-        let (_dir, path) = place();
+    for corrupt in [std::fs::remove_file::<PathBuf> as fn(PathBuf) -> io::Result<()>, cut] {
+        let (_dir, path) = temp_store();
         let all = rows(&entries(4));
         append_and_crash(&path, 1, &all[..2]);
         let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
-        harm(path_of(&path)).unwrap();
+        corrupt(path_of(&path)).unwrap();
         for len in 3..=4 {
             storage.commit(BatchId(1), len as u64, all[len - 1..len].to_vec(), Vec::new());
-            assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
+            assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
             assert_eq!(log_after_crash(&path), all[..len]);
         }
     }
@@ -174,7 +176,7 @@ async fn a_journal_that_is_deleted_or_cut_while_open_loses_nothing_after_the_nex
 #[test]
 fn one_damaged_copy_of_the_id_loses_nothing() {
     for name in ID_NAMES {
-        let (_dir, path) = place();
+        let (_dir, path) = temp_store();
         append_and_crash(&path, 1, &rows(&entries(3)));
         alter(&path, |txn| drop(txn.open_table(META).unwrap().insert(name, 0).unwrap()));
         assert_eq!(logged(&open(&path, NOW, 2).unwrap()), entries(3));
@@ -183,7 +185,7 @@ fn one_damaged_copy_of_the_id_loses_nothing() {
 
 #[test]
 fn a_new_database_ignores_the_journal_of_the_old_one() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     append_and_crash(&path, 1, &rows(&entries(3)));
     std::fs::remove_file(&path).unwrap();
     append_and_crash(&path, 1, &rows(&entries(1)));
@@ -192,7 +194,7 @@ fn a_new_database_ignores_the_journal_of_the_old_one() {
 
 #[tokio::test]
 async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let (faults, all) = (Arc::new(Faults::default()), rows(&entries(8)));
     let mut store = faulty_store(&path, &faults);
     store.journal.capacity = blocks(ID, &all[..1])[0].len() * 7 / 2;
@@ -200,7 +202,7 @@ async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
     for (len, row) in (1..).zip(&all) {
         faults.syncs.store(0, SeqCst);
         storage.commit(BatchId(1), len as u64, vec![row.clone()], Vec::new());
-        assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
+        assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
         assert_eq!(faults.syncs.load(SeqCst) == 1, len % 4 != 0, "commit {len}");
         assert_eq!(log_after_crash(&path), all[..len]);
     }
@@ -208,37 +210,37 @@ async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
 
 #[tokio::test]
 async fn a_checkpoint_keeps_the_rows_after_its_cut() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let all = rows(&entries(5));
     append_and_crash(&path, 1, &all);
     let (storage, _thread, mut stored) = start(open(&path, NOW, 2).unwrap().store);
-    storage.checkpoint(Box::new(rich().checkpoint()), 2);
-    assert!(matches!(stored.recv().await, Some(Stored::Checkpointed)));
+    storage.checkpoint(Box::new(complex_replica().checkpoint()), 2);
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Checkpointed)));
     assert_eq!(log_after_crash(&path), all[2..]);
 }
 
 #[tokio::test]
 async fn a_full_disk_refuses_a_batch_and_keeps_the_earlier_ones() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let (faults, all) = (Arc::new(Faults::default()), rows(&entries(5)));
     append_and_crash(&path, 1, &all[..2]);
     let (storage, _thread, mut stored) = start(faulty_store(&path, &faults));
     faults.is_full.store(true, SeqCst);
     storage.commit(BatchId(1), 3, all[3..].to_vec(), Vec::new());
-    assert!(matches!(stored.recv().await, Some(Stored::Failed(..))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Failed(..))));
     assert_eq!(log_after_crash(&path), all[..2]);
     faults.is_full.store(false, SeqCst);
     storage.commit(BatchId(2), 3, all[2..3].to_vec(), Vec::new());
-    assert!(matches!(stored.recv().await, Some(Stored::Persisted(_))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
     assert_eq!(log_after_crash(&path), all[..3]);
 }
 
 #[tokio::test]
 async fn a_failed_fsync_ends_the_process_even_on_a_full_disk() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
     let (storage, _thread, mut stored) = start(faulty_store(&path, &faults));
     faults.is_full_at_sync.store(true, SeqCst);
     storage.commit(BatchId(1), 1, rows(&entries(1)), Vec::new());
-    assert!(matches!(stored.recv().await, Some(Stored::Broken(_))));
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Fatal(_))));
 }

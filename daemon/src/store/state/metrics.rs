@@ -6,17 +6,17 @@ use std::time::Duration;
 
 /// Metrics of all commits since the start. Clones share the histograms.
 #[derive(Debug, Clone)]
-pub(crate) struct Meter {
+pub(crate) struct CommitMetrics {
     seconds: Histogram,
     rows: Histogram,
     checkpoint_seconds: Histogram,
 }
 
-impl Default for Meter {
+impl Default for CommitMetrics {
     fn default() -> Self {
         // From an fsync of a good SSD, 0.25 ms, to a disk that has stopped, 8 s.
         let seconds = || Histogram::new(exponential_buckets(0.000_25, 2.0, 16));
-        Meter {
+        CommitMetrics {
             seconds: seconds(),
             rows: Histogram::new(exponential_buckets(1.0, 4.0, 7)),
             checkpoint_seconds: seconds(),
@@ -24,23 +24,23 @@ impl Default for Meter {
     }
 }
 
-impl Meter {
+impl CommitMetrics {
     /// Records a commit of `rows` rows of the log.
-    pub(super) fn commit(&self, took: Duration, rows: usize) {
-        self.seconds.observe(took.as_secs_f64());
+    pub(super) fn commit(&self, elapsed: Duration, rows: usize) {
+        self.seconds.observe(elapsed.as_secs_f64());
         self.rows.observe(rows as f64);
     }
 
     /// Records a commit that includes a checkpoint.
-    pub(super) fn checkpoint(&self, took: Duration) {
-        self.checkpoint_seconds.observe(took.as_secs_f64());
+    pub(super) fn checkpoint(&self, elapsed: Duration) {
+        self.checkpoint_seconds.observe(elapsed.as_secs_f64());
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "How long each commit of the log took, its fsync included";
         registry.register_with_unit("commit", help, Unit::Seconds, self.seconds.clone());
         registry.register("commit_rows", "Rows that each commit of the log made durable", self.rows.clone());
-        let help = "How long each commit took that wrote the state down";
+        let help = "How long each commit with a checkpoint took";
         registry.register_with_unit("checkpoint", help, Unit::Seconds, self.checkpoint_seconds.clone());
     }
 }
