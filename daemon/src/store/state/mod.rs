@@ -66,7 +66,7 @@ const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
 /// The version of the tables above and of the journal.
-const FORMAT: u64 = 6;
+const FORMAT: u64 = 7;
 /// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
 

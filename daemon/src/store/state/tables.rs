@@ -34,8 +34,8 @@ pub(super) const COPIES: [&str; 2] = ["", "copy of "];
 
 const HEAD: &str = "head";
 const CLOCK: &str = "clock";
-const TRANSFER_CLOCK: &str = "promised";
-const PENDING_REMOVALS: &str = "doomed";
+const TRANSFER_CLOCK: &str = "transfer clock";
+const PENDING_REMOVALS: &str = "pending removals";
 const DAMAGED: &str = "damaged";
 /// Omitted after a cell was lost.
 const DIGEST: &str = "digest";
