@@ -55,7 +55,7 @@ pub struct Config {
     /// [default: none]
     #[arg(long, value_name = "DHT")]
     pub rendezvous: Option<RendezvousDht>,
-    /// How fast failures are detected
+    /// The timing of failure detection
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t)]
     pub profile: ProfileName,
     /// Tag this member, for example role=db,zone=a; adds to the tags in config.toml
