@@ -56,10 +56,10 @@ pub(crate) fn strike_answers_without_rows(observations: &mut Vec<Observation>) -
     let mut struck = Vec::new();
     for (index, observation) in observations.iter().enumerate() {
         match &observation.fact {
-            Fact::Asked { request, host, .. } => {
+            Fact::WriteRequested { request, host, .. } => {
                 host_of.insert(*request, *host);
             }
-            Fact::Answered { request, answer: Answer::Written { .. } } => {
+            Fact::WriteAnswered { request, answer: Answer::Written { .. } } => {
                 since_last_row.entry(host_of[request]).or_default().push(index);
             }
             // Rows are written in order, so if this one was written, all earlier ones were too.
@@ -96,7 +96,7 @@ impl Reader<'_> {
             "member.down" => self.believed(row, State::Down)?,
             "member.stopped" => self.believed(row, State::Stopped)?,
             "member.left" | "member.evicted" | "member.expired" => {
-                Fact::Reaped { host: self.host, about: (self.host_of)(row.field("name"))? }
+                Fact::MemberRemoved { host: self.host, about: (self.host_of)(row.field("name"))? }
             }
             "write.applied" => Fact::Applied {
                 host: self.host,
@@ -112,7 +112,7 @@ impl Reader<'_> {
     fn believed(&self, row: &Row, state: State) -> Option<Fact> {
         let generation = u64::from_str_radix(row.field("generation"), 16).ok();
         let incarnation = row.fields.get("incarnation").and_then(|inc| inc.as_u64());
-        Some(Fact::Believed {
+        Some(Fact::MemberChanged {
             host: self.host,
             about: (self.host_of)(row.field("name"))?,
             state,
@@ -172,7 +172,7 @@ fn number(row: &Row, field: &str) -> Option<i128> {
 mod checked {
     use super::*;
     use chinwag_crdt::Op;
-    use chinwag_sim::checkers::{self, Patience};
+    use chinwag_sim::checkers::{self, TimeLimits};
     use chinwag_sim::observation::{Request, Stop};
     use std::time::Duration;
 
@@ -189,28 +189,29 @@ mod checked {
             Seen::after_logs(1_000, Fact::Started { host: Host(1) }),
             Seen::before_logs(
                 2_000,
-                Fact::Asked {
+                Fact::WriteRequested {
                     request,
                     host: Host(1),
                     ops: [Op::Add { key: key(), element: value.clone() }].into(),
                 },
             ),
-            Seen::after_logs(2_000, Fact::Answered { request, answer: written }),
+            Seen::after_logs(2_000, Fact::WriteAnswered { request, answer: written }),
             Seen::after_logs(90_000, Fact::Healed),
             Seen::after_logs(90_000, Fact::Meshed),
         ];
         for host in [Host(0), Host(1)] {
             let state = chinwag_base::Digest::of("", b"");
-            seen.push(Seen::after_logs(90_000, Fact::Summed { host, state, clock: state }));
+            seen.push(Seen::after_logs(90_000, Fact::Digests { host, state, clock: state }));
             let read = Some(chinwag_crdt::Read::Set(vec![value.clone()]));
-            seen.push(Seen::after_logs(90_000, Fact::Shown { host, key: key(), read }));
+            seen.push(Seen::after_logs(90_000, Fact::KeyRead { host, key: key(), read }));
         }
         seen.push(Seen::after_logs(90_000, Fact::Ended));
         for row in rows {
             seen.extend(reader.read(&serde_json::from_str(row).unwrap()));
         }
         let second = Duration::from_secs(1);
-        let patience = Patience { crash_known: second, meshed: second, converged: second, aftermath: second };
+        let patience =
+            TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second };
         let mut checkers = checkers::all(patience);
         in_order(seen).iter().for_each(|observation| checkers.observe(observation));
         checkers.violations().iter().map(|violation| violation.checker).collect()
@@ -250,10 +251,11 @@ mod checked {
     #[test]
     fn an_answer_is_struck_if_its_row_may_have_died_with_the_process() {
         let host = Host(0);
-        let asked = |n, at| Seen::before_logs(at, Fact::Asked { request: Request(n), host, ops: [].into() });
+        let asked =
+            |n, at| Seen::before_logs(at, Fact::WriteRequested { request: Request(n), host, ops: [].into() });
         let written = |n, at| {
             let answer = Answer::Written { holders: 1, durable_on: 1, met: true };
-            Seen::after_logs(at, Fact::Answered { request: Request(n), answer })
+            Seen::after_logs(at, Fact::WriteAnswered { request: Request(n), answer })
         };
         let row = |at| {
             let fact = Fact::Applied {
@@ -280,7 +282,7 @@ mod checked {
         let mut observations = in_order(seen);
         assert_eq!(strike_answers_without_rows(&mut observations), 2);
         let answered = |it: &Observation| match it.fact {
-            Fact::Answered { request, .. } => Some(request.0),
+            Fact::WriteAnswered { request, .. } => Some(request.0),
             _ => None,
         };
         let answered: Vec<u64> = observations.iter().filter_map(answered).collect();

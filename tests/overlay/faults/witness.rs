@@ -7,7 +7,7 @@ use chinwag_api::{Bytes, CellQuery, Client, Content, Kind as FailureKind, Member
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
 use chinwag_crdt::{Dot, Hlc, Op, Read, Sibling};
 use chinwag_membership::State;
-use chinwag_sim::checkers::{self, Patience};
+use chinwag_sim::checkers::{self, TimeLimits};
 use chinwag_sim::observation::{Answer, Fact, Host, Request, Stop};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,8 +26,8 @@ struct Testimony {
 
 /// The checkers' time limits: as long as any in these tests, since a busy machine is slow. The checks show that events
 /// happen, not how fast.
-fn patience(crash_known: Duration) -> Patience {
-    Patience { crash_known, meshed: PATIENCE, converged: PATIENCE, aftermath: Duration::from_secs(10) }
+fn patience(crash_known: Duration) -> TimeLimits {
+    TimeLimits { crash_known, meshed: PATIENCE, converged: PATIENCE, grace_period: Duration::from_secs(10) }
 }
 
 fn now_unix_ms() -> u64 {
@@ -58,7 +58,7 @@ impl Witness {
         for op in &ops {
             testimony.keys.insert(op.key().clone());
         }
-        let fact = Fact::Asked { request, host, ops: ops.into() };
+        let fact = Fact::WriteRequested { request, host, ops: ops.into() };
         testimony.seen.push(Seen::before_logs(now_unix_ms(), fact));
         request
     }
@@ -66,12 +66,12 @@ impl Witness {
     /// The write was acknowledged, with this number of holders. The disks aren't inspected.
     pub(crate) fn is_told_written(&self, request: Request, holders: usize) {
         let answer = Answer::Written { holders, durable_on: holders, met: true };
-        self.sees(Fact::Answered { request, answer });
+        self.sees(Fact::WriteAnswered { request, answer });
     }
 
     /// The write was refused.
     pub(crate) fn is_told_refused(&self, request: Request) {
-        self.sees(Fact::Answered { request, answer: Answer::Refused });
+        self.sees(Fact::WriteAnswered { request, answer: Answer::Refused });
     }
 
     /// A daemon is about to be started.
@@ -102,7 +102,7 @@ impl Witness {
 
     /// Packets pass again.
     pub(crate) fn mends(&self, from: usize, to: usize) {
-        self.sees(Fact::Mended { from: Host(from as u32), to: Host(to as u32) });
+        self.sees(Fact::Restored { from: Host(from as u32), to: Host(to as u32) });
     }
 
     /// Ends the faults, waits until all daemons have converged, reads their states, and runs the simulator's checkers.
@@ -128,14 +128,14 @@ impl Witness {
         let violations = checkers.violations();
         assert!(violations.is_empty(), "{violations:#?}");
         let looked_at: Vec<String> = checkers
-            .looked_at()
+            .coverage()
             .filter(|(_, count)| *count > 0)
             .map(|(what, count)| format!("{count} {what}"))
             .collect();
         eprintln!("the simulator's checkers saw {}; {struck} answers had no row", looked_at.join(", "));
         for must in ["register writes compared", "counters compared", "elements compared", "digests compared"]
         {
-            assert!(checkers.looked_at().any(|(what, count)| what == must && count > 0), "no {must}");
+            assert!(checkers.coverage().any(|(what, count)| what == must && count > 0), "no {must}");
         }
     }
 
@@ -150,7 +150,7 @@ impl Witness {
         let (daemon, at) = (daemons[host], Host(host as u32));
         let state = Digest::of("digest", &daemon.status().await.digest.to_bytes());
         // The API doesn't provide the clock's digest. `behind` compares clocks, and `agree` waits for it to be zero.
-        self.sees(Fact::Summed { host: at, state, clock: state });
+        self.sees(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.sees(&member.name).await.map(|member| match member.state {
                 MemberState::Alive => State::Alive,
@@ -158,12 +158,12 @@ impl Witness {
                 MemberState::Down => State::Down,
                 MemberState::Stopped => State::Stopped,
             });
-            self.sees(Fact::Believes { host: at, about: Host(about as u32), state });
+            self.sees(Fact::MemberSnapshot { host: at, about: Host(about as u32), state });
         }
         let keys = self.testimony().keys.clone();
         for key in keys {
             let read = shown(&daemon.client, &key).await;
-            self.sees(Fact::Shown { host: at, key, read });
+            self.sees(Fact::KeyRead { host: at, key, read });
         }
     }
 }

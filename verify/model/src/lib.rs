@@ -6,7 +6,7 @@
 //! - [`rumours`]: accepting and refuting rumours about members ([`chinwag_membership::rumour`]).
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
 //! - [`cells`]: merging whole cells between entries, in sessions that may be interrupted.
-//! - [`roll`]: evicting members by signed notices ([`chinwag_base::auth::access_list`]).
+//! - [`access_list`]: evicting members by signed notices ([`chinwag_base::auth::access_list`]).
 //!
 //! `cargo test -p chinwag-model -- --nocapture` takes a minute and prints the number of states; `-- --ignored
 //! --nocapture` tries longer runs, for four more minutes.
@@ -14,9 +14,9 @@
 //! Each model takes its rules as a parameter. For each important rule there is a *mutant* with an error in that rule,
 //! for which the checker must find a violation of a named property. The correct rules pass in the same run.
 
+pub mod access_list;
 pub mod cells;
 pub mod check;
 pub mod deltas;
-pub mod papers;
-pub mod roll;
 pub mod rumours;
+pub mod signatures;

@@ -3,125 +3,131 @@
 use chinwag_crdt::Kind;
 use chinwag_model::check::{explore, refute};
 use chinwag_model::deltas::mutants::*;
-use chinwag_model::deltas::rules::{Rules, Sound};
-use chinwag_model::deltas::writes::Ask;
+use chinwag_model::deltas::rules::{Correct, Rules};
+use chinwag_model::deltas::writes::ClientOp;
 use chinwag_model::deltas::*;
 
 /// Three writes to a set, durable and sent at once.
 const SET: Bounds = Bounds {
-    asks: &[Ask::Add, Ask::Remove, Ask::Delete(Kind::Set)],
+    ops: &[ClientOp::Add, ClientOp::Remove, ClientOp::Delete(Kind::Set)],
     writes: 3,
     crashes: 0,
     aborts: 0,
     is_atomic: true,
 };
-const REGISTER: Bounds = Bounds { asks: &[Ask::Set, Ask::Delete(Kind::Register)], ..SET };
-const COUNTER: Bounds = Bounds { asks: &[Ask::Increment, Ask::Delete(Kind::Counter)], ..SET };
+const REGISTER: Bounds = Bounds { ops: &[ClientOp::Set, ClientOp::Delete(Kind::Register)], ..SET };
+const COUNTER: Bounds = Bounds { ops: &[ClientOp::Increment, ClientOp::Delete(Kind::Counter)], ..SET };
 /// Four writes: two concurrent ones, and two that have seen their effects.
-const SET_LONGER: Bounds = Bounds { asks: &[Ask::Add, Ask::Remove], writes: 4, ..SET };
-const REGISTER_LONGER: Bounds = Bounds { asks: &[Ask::Set], writes: 4, ..SET };
+const SET_LONGER: Bounds = Bounds { ops: &[ClientOp::Add, ClientOp::Remove], writes: 4, ..SET };
+const REGISTER_LONGER: Bounds = Bounds { ops: &[ClientOp::Set], writes: 4, ..SET };
 /// Writes of all kinds to one key.
 const MIXED: Bounds = Bounds {
-    asks: &[Ask::Set, Ask::Add, Ask::Increment, Ask::Delete(Kind::Register), Ask::Delete(Kind::Counter)],
+    ops: &[
+        ClientOp::Set,
+        ClientOp::Add,
+        ClientOp::Increment,
+        ClientOp::Delete(Kind::Register),
+        ClientOp::Delete(Kind::Counter),
+    ],
     writes: 2,
     ..SET
 };
 /// Writes and received entries are staged first, then committed or lost.
 const STAGED: Bounds =
-    Bounds { asks: &[Ask::Add, Ask::Remove], writes: 2, aborts: 1, is_atomic: false, ..SET };
+    Bounds { ops: &[ClientOp::Add, ClientOp::Remove], writes: 2, aborts: 1, is_atomic: false, ..SET };
 /// A process restarts, possibly with a rolled-back disk.
 const CRASH: Bounds = Bounds { writes: 2, crashes: 1, ..REGISTER };
 const COUNTER_CRASH: Bounds = Bounds { writes: 2, crashes: 1, ..COUNTER };
 /// A process ends with staged entries.
-const STAGED_CRASH: Bounds = Bounds { asks: &[Ask::Set], aborts: 0, crashes: 1, ..STAGED };
+const STAGED_CRASH: Bounds = Bounds { ops: &[ClientOp::Set], aborts: 0, crashes: 1, ..STAGED };
 
-fn refuted(rules: impl Rules, bounds: Bounds, property: &'static str) -> String {
+fn counterexample(rules: impl Rules, bounds: Bounds, property: &'static str) -> String {
     refute(Replicas::new(rules, bounds), property)
 }
 
 #[test]
 fn the_delta_rule_holds_for_durable_writes() {
-    println!("set: {}", explore(Replicas::new(Sound, SET), 8_000));
-    println!("register: {}", explore(Replicas::new(Sound, REGISTER), 5_000));
-    println!("counter: {}", explore(Replicas::new(Sound, COUNTER), 3_500));
-    println!("mixed kinds: {}", explore(Replicas::new(Sound, MIXED), 900));
+    println!("set: {}", explore(Replicas::new(Correct, SET), 8_000));
+    println!("register: {}", explore(Replicas::new(Correct, REGISTER), 5_000));
+    println!("counter: {}", explore(Replicas::new(Correct, COUNTER), 3_500));
+    println!("mixed kinds: {}", explore(Replicas::new(Correct, MIXED), 900));
 }
 
 #[test]
 #[ignore = "it takes some ten seconds; the shorter ones find the same mutants"]
 fn the_delta_rule_holds_for_a_longer_history_of_a_register() {
-    println!("longer register: {}", explore(Replicas::new(Sound, REGISTER_LONGER), 30_000));
+    println!("longer register: {}", explore(Replicas::new(Correct, REGISTER_LONGER), 30_000));
 }
 
 #[test]
 #[ignore = "it takes half a minute; the shorter ones find the same mutants"]
 fn the_delta_rule_holds_for_a_longer_history_of_a_set() {
-    println!("longer set: {}", explore(Replicas::new(Sound, SET_LONGER), 110_000));
+    println!("longer set: {}", explore(Replicas::new(Correct, SET_LONGER), 110_000));
 }
 
 #[test]
 fn the_delta_rule_holds_for_staged_entries() {
-    println!("staged: {}", explore(Replicas::new(Sound, STAGED), 70_000));
+    println!("staged: {}", explore(Replicas::new(Correct, STAGED), 70_000));
 }
 
 #[test]
 fn the_delta_rule_holds_across_restarts() {
-    println!("crash: {}", explore(Replicas::new(Sound, CRASH), 2_000));
-    println!("counter and crash: {}", explore(Replicas::new(Sound, COUNTER_CRASH), 1_700));
-    println!("staged and crash: {}", explore(Replicas::new(Sound, STAGED_CRASH), 150_000));
+    println!("crash: {}", explore(Replicas::new(Correct, CRASH), 2_000));
+    println!("counter and crash: {}", explore(Replicas::new(Correct, COUNTER_CRASH), 1_700));
+    println!("staged and crash: {}", explore(Replicas::new(Correct, STAGED_CRASH), 150_000));
 }
 
 #[test]
 fn a_clock_without_gaps_covers_missing_entries() {
-    println!("{}", refuted(ClockWithoutGaps, SET, COVERED));
+    println!("{}", counterexample(ClockWithoutGaps, SET, COVERED));
 }
 
 #[test]
-fn a_removed_dot_is_not_covered_before_its_entry_comes() {
-    println!("{}", refuted(RemovedIsCovered, REGISTER, GONE));
+fn covering_a_removed_dot_before_its_entry_resurrects_a_value() {
+    println!("{}", counterexample(RemovedIsCovered, REGISTER, NO_RESURRECTION));
 }
 
 #[test]
-fn a_removal_that_comes_first_is_remembered() {
-    println!("{}", refuted(NothingIsDoomed, SET, EQUAL));
+fn forgetting_an_early_removal_makes_replicas_differ() {
+    println!("{}", counterexample(ForgetsPendingRemovals, SET, EQUAL));
 }
 
 #[test]
-fn removals_are_not_ignored() {
-    println!("{}", refuted(RemovalsAreIgnored, SET, GONE));
+fn ignoring_removals_resurrects_a_value() {
+    println!("{}", counterexample(RemovalsAreIgnored, SET, NO_RESURRECTION));
 }
 
 #[test]
-fn a_concurrent_add_survives() {
-    println!("{}", refuted(RemoveTakesWhatItFinds, SET, SURVIVES));
+fn removing_unseen_values_loses_a_concurrent_add() {
+    println!("{}", counterexample(RemovesUnseenValues, SET, NO_LOST_VALUE));
 }
 
 #[test]
-fn staged_entries_are_not_sent() {
-    println!("{}", refuted(StagedIsSent, STAGED, ONE_DOT));
+fn sending_staged_entries_reuses_a_dot() {
+    println!("{}", counterexample(StagedIsSent, STAGED, DOTS_ARE_UNIQUE));
 }
 
 #[test]
-fn staged_entries_are_not_covered() {
-    println!("{}", refuted(StagedIsCovered, STAGED, COVERED));
+fn covering_staged_entries_makes_the_clock_wrong() {
+    println!("{}", counterexample(StagedIsCovered, STAGED, COVERED));
 }
 
 #[test]
-fn a_new_process_has_a_new_generation() {
-    println!("{}", refuted(GenerationIsKept, CRASH, ONE_DOT));
+fn reusing_a_generation_reuses_a_dot() {
+    println!("{}", counterexample(GenerationIsKept, CRASH, DOTS_ARE_UNIQUE));
 }
 
 #[test]
-fn a_process_with_an_old_generation_is_refused_its_own_writes() {
-    println!("{}", refuted(GenerationIsKept, CRASH, TAKEN));
+fn reusing_a_generation_makes_a_replica_refuse_its_own_writes() {
+    println!("{}", counterexample(GenerationIsKept, CRASH, NOTHING_REFUSED));
 }
 
 #[test]
-fn duplicates_count_once() {
-    println!("{}", refuted(DuplicatesCount, COUNTER, EXACT));
+fn counting_duplicates_gives_a_wrong_total() {
+    println!("{}", counterexample(DuplicatesCount, COUNTER, EXACT));
 }
 
 #[test]
-fn causality_decides_and_not_the_clock() {
-    println!("{}", refuted(ClockTimeDecides, REGISTER, REPLACED));
+fn ordering_by_timestamp_shows_a_replaced_value() {
+    println!("{}", counterexample(TimestampWins, REGISTER, REPLACED));
 }

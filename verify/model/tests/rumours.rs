@@ -2,81 +2,84 @@
 
 use chinwag_model::check::{explore, refute};
 use chinwag_model::rumours::mutants::*;
-use chinwag_model::rumours::rules::{Rules, Sound};
+use chinwag_model::rumours::rules::{Correct, Rules};
 use chinwag_model::rumours::*;
 
 /// One process life, with accusations of successive incarnations.
-const ONE_LIFE: Bounds = Bounds { changes: 1, accusations: 2, restarts: 0 };
+const ONE_GENERATION: Bounds = Bounds { changes: 1, accusations: 2, restarts: 0 };
 /// Two process lives.
-const TWO_LIVES: Bounds = Bounds { changes: 1, accusations: 1, restarts: 1 };
+const TWO_GENERATIONS: Bounds = Bounds { changes: 1, accusations: 1, restarts: 1 };
 /// Both combined.
-const TWO_LONGER_LIVES: Bounds = Bounds { accusations: 2, ..TWO_LIVES };
+const TWO_LONGER_GENERATIONS: Bounds = Bounds { accusations: 2, ..TWO_GENERATIONS };
 
-fn refuted(rules: impl Rules, property: &'static str) -> String {
-    refute(Overlay::new(rules, TWO_LIVES), property)
+fn counterexample(rules: impl Rules, property: &'static str) -> String {
+    refute(Overlay::new(rules, TWO_GENERATIONS), property)
 }
 
 #[test]
-fn the_rules_hold_in_every_order_of_one_life() {
-    println!("rumours of one life: {}", explore(Overlay::new(Sound, ONE_LIFE), 10_000));
+fn the_update_rules_hold_within_one_generation() {
+    println!("rumours of one life: {}", explore(Overlay::new(Correct, ONE_GENERATION), 10_000));
 }
 
 #[test]
-fn the_rules_hold_in_every_order_of_two_lives() {
-    println!("rumours of two lives: {}", explore(Overlay::new(Sound, TWO_LIVES), 15_000));
+fn the_update_rules_hold_across_a_restart() {
+    println!("rumours of two lives: {}", explore(Overlay::new(Correct, TWO_GENERATIONS), 15_000));
 }
 
 #[test]
-fn the_rules_hold_in_every_order_of_two_longer_lives() {
-    println!("rumours of two longer lives: {}", explore(Overlay::new(Sound, TWO_LONGER_LIVES), 100_000));
+fn the_update_rules_hold_across_a_restart_with_two_accusations() {
+    println!(
+        "rumours of two longer lives: {}",
+        explore(Overlay::new(Correct, TWO_LONGER_GENERATIONS), 100_000)
+    );
 }
 
 #[test]
 fn alive_does_not_override_suspect() {
-    println!("{}", refuted(AliveOverridesSuspect, RISE));
+    println!("{}", counterexample(AliveOverridesSuspect, MONOTONIC));
 }
 
 #[test]
-fn signatures_are_checked() {
-    println!("{}", refuted(SignaturesUnchecked, OWN_WORD));
+fn unchecked_signatures_let_a_forger_raise_the_incarnation() {
+    println!("{}", counterexample(SignaturesUnchecked, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
 fn only_the_subject_refutes() {
-    println!("{}", refuted(AnyoneRefutes, OWN_WORD));
+    println!("{}", counterexample(AnyoneRefutes, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
-fn the_accused_incarnation_does_not_refute() {
-    println!("{}", refuted(SameIncarnationRefutes, CLEARED));
+fn refuting_with_the_accused_incarnation_leaves_the_member_accused() {
+    println!("{}", counterexample(SameIncarnationRefutes, RUNNING_ENDS_ALIVE));
 }
 
 #[test]
-fn a_claim_does_not_speak_of_an_incarnation_to_come() {
-    println!("{}", refuted(ClaimsSkipAhead, OWN_WORD));
+fn accepting_a_claim_about_a_future_incarnation_is_detected() {
+    println!("{}", counterexample(AcceptsFutureClaims, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
-fn a_claim_does_not_speak_of_an_incarnation_that_is_over() {
-    println!("{}", refuted(OldClaimsCount, RISE));
+fn accepting_a_claim_about_an_old_incarnation_is_detected() {
+    println!("{}", counterexample(AcceptsOldClaims, MONOTONIC));
 }
 
 #[test]
-fn the_worse_of_two_accusations_counts() {
-    println!("{}", refute(Overlay::new(FirstAccusationStays, ONE_LIFE), AGREE));
+fn ignoring_down_after_suspect_makes_observers_disagree() {
+    println!("{}", refute(Overlay::new(FirstAccusationStays, ONE_GENERATION), AGREE));
 }
 
 #[test]
-fn a_suspicion_does_not_override_a_goodbye() {
-    println!("{}", refuted(SuspectOverridesStopped, STAY_DEAD));
+fn a_suspicion_does_not_override_a_clean_stop() {
+    println!("{}", counterexample(SuspectOverridesStopped, STAY_DEAD));
 }
 
 #[test]
-fn liars_are_not_followed() {
-    println!("{}", refuted(LiarsAreFollowed, NOT_DRIVEN));
+fn refuting_a_future_incarnation_inflates_the_incarnation() {
+    println!("{}", counterexample(RefutesFutureIncarnations, INCARNATION_BOUNDED));
 }
 
 #[test]
-fn a_new_process_has_a_new_generation() {
-    println!("{}", refuted(GenerationIsKept, CLEARED));
+fn reusing_a_generation_leaves_a_restarted_member_down() {
+    println!("{}", counterexample(GenerationIsKept, RUNNING_ENDS_ALIVE));
 }

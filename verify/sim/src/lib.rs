@@ -2,9 +2,9 @@
 //!
 //! A [`plan`] defines a run completely: hosts, network, disks, and each client operation and fault with its time.
 //! [`swarm`] draws a plan from a seed. A [`world`] executes it, with the daemon's own `node::Node` on every host, and
-//! emits a stream of [`observation`]s. [`checkers`] read that stream and report violations; [`figures`] are measured
+//! emits a stream of [`observation`]s. [`checkers`] read that stream and report violations; [`metrics`] are measured
 //! from it. [`run`] combines these, [`shrink`] reduces a failing plan, [`script`] plays scenario files, and
-//! [`sabotage`] lets tests break a rule to see whether a checker detects it.
+//! [`interceptor`] lets tests break a rule to see whether a checker detects it.
 //!
 //! The method is FoundationDB's (Zhou and others, "FoundationDB: A Distributed Unbundled Transactional Key Value
 //! Store", SIGMOD 2021, section 4): real code, a simulated world, one thread, one seed.
@@ -12,15 +12,15 @@
 //! Everything except the program in `src/tool` is as pure as the cores: no clock, no entropy, no I/O.
 
 pub mod checkers;
-pub mod figures;
+pub mod interceptor;
+pub mod metrics;
 pub mod observation;
 pub mod plan;
 pub mod run;
-pub mod sabotage;
 pub mod script;
 pub mod shrink;
 pub mod swarm;
-pub mod words;
+pub mod trace;
 pub mod world;
 
 #[cfg(test)]

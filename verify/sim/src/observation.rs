@@ -54,7 +54,7 @@ pub enum Fact {
         host: Host,
     },
     /// After healing, a host made a reach call.
-    Called {
+    ReachChecked {
         /// The caller.
         host: Host,
         /// Number of running hosts.
@@ -82,7 +82,7 @@ pub enum Fact {
         host: Host,
     },
     /// Time passed in one step, while every machine slept or was off. The times of observations don't include it.
-    Skipped {
+    TimeSkipped {
         /// How long.
         time: Duration,
     },
@@ -93,23 +93,23 @@ pub enum Fact {
         /// The kind of damage; `None` if it was a hostile member.
         how: Option<Damage>,
         /// Writes that only this disk held durably, or that the member has removed; losing them is no violation.
-        lost: Vec<Lost>,
+        lost: Vec<LostWrite>,
     },
     /// An entry that another member has written became durable on a host, in a run with hostile members.
-    Stored {
+    EntryStored {
         /// The host.
         host: Host,
         /// Whether its author has written it, as far as the author is correct, and may write.
-        is_genuine: bool,
+        is_authentic: bool,
     },
     /// A commit took values away that none of its entries removes, in a run with hostile members.
     Erased {
         /// The host.
         host: Host,
         /// The register values and set elements without a lease that are gone.
-        erased: Vec<Lost>,
+        erased: Vec<LostWrite>,
         /// The values that the commit saved.
-        saved: Vec<Lost>,
+        saved: Vec<LostWrite>,
     },
     /// A node's roll has an eviction. Repeated at the end of the run.
     Evicted {
@@ -126,7 +126,7 @@ pub enum Fact {
         about: Host,
     },
     /// A node handles a frame of a hostile member.
-    Heard {
+    HostileFrame {
         /// The node's host.
         host: Host,
         /// The hostile member.
@@ -140,7 +140,7 @@ pub enum Fact {
         to: Host,
     },
     /// A cut link was restored.
-    Mended {
+    Restored {
         /// The sending host.
         from: Host,
         /// The receiving host.
@@ -152,7 +152,7 @@ pub enum Fact {
     /// Every running process considers exactly the running hosts alive, and has a working connection to each of them.
     Meshed,
     /// A client sent a write request, which takes effect completely or not at all.
-    Asked {
+    WriteRequested {
         /// The request.
         request: Request,
         /// The host that received it.
@@ -162,7 +162,7 @@ pub enum Fact {
     },
     /// The client was answered. A request without an answer, because the process died, may or may not have taken
     /// effect.
-    Answered {
+    WriteAnswered {
         /// The request.
         request: Request,
         /// The answer.
@@ -212,20 +212,20 @@ pub enum Fact {
         key: Key,
     },
     /// At the end, a node stores a value with a ttl, hidden or not.
-    Kept {
+    TtlValueLeft {
         /// The node's host.
         host: Host,
         /// The value's key.
         key: Key,
     },
     /// A client with the token of a write waited at a node until the write was visible there.
-    Awaited {
+    TokenAwaited {
         /// The node's host.
         host: Host,
         /// The request that produced the token.
         request: Request,
         /// Whether the node reported it as visible.
-        told: bool,
+        is_reported: bool,
         /// Whether it was visible in the node's state.
         holds: bool,
     },
@@ -241,7 +241,7 @@ pub enum Fact {
         local: bool,
     },
     /// A read of one key on a running node.
-    Shown {
+    KeyRead {
         /// The node's host.
         host: Host,
         /// The key.
@@ -250,7 +250,7 @@ pub enum Fact {
         read: Option<Read>,
     },
     /// The digests of a node.
-    Summed {
+    Digests {
         /// The node's host.
         host: Host,
         /// Digest of its replicated state.
@@ -259,7 +259,7 @@ pub enum Fact {
         clock: Digest,
     },
     /// A client sent a put request for a DHT record: an element to add to a set.
-    RecordAsked {
+    RecordPutRequested {
         /// The request.
         request: Request,
         /// The host that received it.
@@ -270,7 +270,7 @@ pub enum Fact {
         element: Value,
     },
     /// A client sent a request to delete a DHT record.
-    RecordDeleteAsked {
+    RecordDeleteRequested {
         /// The request.
         request: Request,
         /// The record's key.
@@ -284,7 +284,7 @@ pub enum Fact {
         stored: bool,
     },
     /// A read of a record through a node, after healing.
-    RecordShown {
+    RecordRead {
         /// The node's host.
         host: Host,
         /// The record's key.
@@ -293,7 +293,7 @@ pub enum Fact {
         elements: Option<Vec<Value>>,
     },
     /// A node's belief about a member changed.
-    Believed {
+    MemberChanged {
         /// The observer.
         host: Host,
         /// The member.
@@ -308,14 +308,14 @@ pub enum Fact {
         unverified: bool,
     },
     /// A node no longer shows a member.
-    Reaped {
+    MemberRemoved {
         /// The observer.
         host: Host,
         /// The member.
         about: Host,
     },
     /// A snapshot of a node's belief about a member.
-    Believes {
+    MemberSnapshot {
         /// The observer.
         host: Host,
         /// The member.
@@ -363,7 +363,7 @@ pub enum Damage {
 
 /// A write that may be lost for good.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Lost {
+pub struct LostWrite {
     /// Its key.
     pub key: Key,
     /// The register value or set element that was written, if any.

@@ -23,7 +23,7 @@ pub struct Plan {
     pub heal_ms: u64,
     /// Minimum time in virtual milliseconds that the run continues after that.
     #[serde(default)]
-    pub calm_ms: u64,
+    pub settle_ms: u64,
     /// The network.
     #[serde(default)]
     pub network: NetworkPlan,
@@ -35,10 +35,10 @@ pub struct Plan {
     pub state: StatePlan,
     /// Hosts that advertise a newer protocol as well.
     #[serde(default)]
-    pub newer: Vec<Host>,
+    pub newer_protocol: Vec<Host>,
     /// Hosts that aren't restarted when everything is mended.
     #[serde(default)]
-    pub gone: Vec<Host>,
+    pub never_restarted: Vec<Host>,
     /// Members with a changed program. They stop when everything is mended, and an admin evicts them. With an odd seed it
     /// also does so after two thirds of the faults, while they run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -101,7 +101,7 @@ impl LaptopPlan {
     }
 
     /// Removes what refers to hosts from this number on.
-    pub fn keep_below(&mut self, hosts: u32) {
+    pub fn retain_hosts_below(&mut self, hosts: u32) {
         self.readers.retain(|host| host.0 < hosts);
         self.guests.retain(|guest| guest.host.0 < hosts);
         self.newcomers.retain(|newcomer| newcomer.host.0 < hosts);
@@ -117,7 +117,7 @@ pub struct Hostile {
     /// Its role.
     pub role: HostileRole,
     /// What it does.
-    pub tricks: Vec<Trick>,
+    pub attacks: Vec<Attack>,
 }
 
 /// The role of a hostile member.
@@ -133,11 +133,11 @@ pub enum HostileRole {
 /// What a hostile member does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Trick {
+pub enum Attack {
     /// Keeps entries to itself.
     Omit,
     /// Claims to hold entries that it lacks, also some that aren't written yet.
-    Boast,
+    Overclaim,
     /// Leaves cells out when it sends the whole state.
     Erase,
     /// Sends entries in the name of other members.
@@ -256,7 +256,7 @@ pub enum Action {
         /// The host that receives the request.
         host: Host,
         /// The operations, which take effect together.
-        ops: Vec<Wish>,
+        ops: Vec<PlannedOp>,
         /// The members whose acknowledgement the client awaits.
         #[serde(default)]
         wait: WaitFor,
@@ -347,7 +347,7 @@ pub enum Action {
         to: Host,
     },
     /// Restores a link in one direction.
-    Mend {
+    Restore {
         /// The sending host.
         from: Host,
         /// The receiving host.
@@ -359,7 +359,7 @@ pub enum Action {
         side: Vec<Host>,
     },
     /// Restores all links.
-    MendAll,
+    RestoreAll,
     /// Resets the connection between two hosts.
     Reset {
         /// The first host.
@@ -401,7 +401,7 @@ pub enum Action {
 /// An operation that a client wants to perform. The element to remove is chosen among those present at that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", content = "key", rename_all = "kebab-case")]
-pub enum Wish {
+pub enum PlannedOp {
     /// Write a new value to `reg/KEY`.
     Set(u32),
     /// Delete `reg/KEY`.
@@ -457,7 +457,7 @@ impl Plan {
     }
 
     /// Why the plan is invalid, if it is.
-    pub fn fault(&self) -> Option<String> {
+    pub fn validation_error(&self) -> Option<String> {
         let share = |name: &str, share: f64| {
             (!(0.0..=0.95).contains(&share))
                 .then(|| format!("{name} is {share}; a share from 0 to 0.95 is wanted"))
@@ -482,8 +482,8 @@ impl Plan {
             return Some(why);
         }
         self.steps.iter().find_map(|step| {
-            let stranger = step.action.hosts().into_iter().find(|host| host.0 >= self.hosts);
-            match (&step.action, stranger) {
+            let unknown = step.action.hosts().into_iter().find(|host| host.0 >= self.hosts);
+            match (&step.action, unknown) {
                 (_, Some(host)) => Some(format!(
                     "a step at {} ms names {host}, and there are n0 to n{}",
                     step.at_ms,
@@ -523,15 +523,15 @@ impl Action {
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
             | Action::GoodDisk { host } => vec![*host],
-            Action::Cut { from, to } | Action::Mend { from, to } => vec![*from, *to],
+            Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],
             Action::Reset { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),
-            Action::MendAll | Action::Loss { .. } | Action::Skip { .. } => Vec::new(),
+            Action::RestoreAll | Action::Loss { .. } | Action::Skip { .. } => Vec::new(),
         }
     }
 
     /// Whether it is a client operation and not a fault.
-    pub fn is_work(&self) -> bool {
+    pub fn is_client_op(&self) -> bool {
         matches!(self, Action::Write { .. } | Action::Put { .. } | Action::DeleteRecord { .. })
     }
 }

@@ -1,7 +1,7 @@
 //! Runs a plan to its end with all checkers.
 
-use crate::checkers::{Checkers, Patience, Violation};
-use crate::figures::{Figures, Recorder};
+use crate::checkers::{Checkers, TimeLimits, Violation};
+use crate::metrics::{Metrics, Recorder};
 use crate::observation::Observation;
 use crate::plan::{Action, Plan, StatePlan, Transport};
 use crate::world::{Tally, Tracer, Traffic, World};
@@ -26,19 +26,19 @@ pub struct Outcome {
     /// Counts of what the checkers examined.
     pub checked: Tally,
     /// Measurements.
-    pub figures: Figures,
+    pub metrics: Metrics,
     /// Network statistics.
     pub traffic: Traffic,
 }
 
 impl Outcome {
     /// Whether the run proves anything: it had writes, several hosts and at least one fault.
-    pub fn counts(&self) -> bool {
+    pub fn is_meaningful(&self) -> bool {
         let had = |what: &str| self.exercised.get(what).copied().unwrap_or(0);
-        let trouble = FAULTS.iter().map(|fault| had(fault)).sum::<u64>();
+        let faults = FAULTS.iter().map(|fault| had(fault)).sum::<u64>();
         had("starts") > 1
             && had("writes_acknowledged") > 0
-            && trouble + self.traffic.lost + self.traffic.blocked > 0
+            && faults + self.traffic.lost + self.traffic.blocked > 0
     }
 }
 
@@ -74,22 +74,22 @@ pub fn run_traced(plan: &Plan, tracer: Tracer) -> Outcome {
 
 /// Runs a world to its end.
 pub fn run_in(world: World) -> Outcome {
-    watch(world, &mut |_, _| {})
+    run_observed(world, &mut |_, _| {})
 }
 
-/// Runs a world to its end, and calls `look` after each event with the resulting observations.
-pub fn watch(mut world: World, look: &mut dyn FnMut(&World, &[Observation])) -> Outcome {
-    let mut checkers = crate::checkers::all(patience(world.plan()));
+/// Runs a world to its end, and calls `on_step` after each event with the resulting observations.
+pub fn run_observed(mut world: World, on_step: &mut dyn FnMut(&World, &[Observation])) -> Outcome {
+    let mut checkers = crate::checkers::all(time_limits(world.plan()));
     let mut recorder = Recorder::default();
-    let mut seen: Vec<Observation> = Vec::new();
+    let mut observations: Vec<Observation> = Vec::new();
     while world.step() {
-        seen.clear();
-        seen.extend(world.observed());
-        for observation in &seen {
+        observations.clear();
+        observations.extend(world.observed());
+        for observation in &observations {
             checkers.observe(observation);
             recorder.observe(observation);
         }
-        look(&world, &seen);
+        on_step(&world, &observations);
     }
     outcome(&world, &checkers, &recorder)
 }
@@ -113,8 +113,8 @@ fn outcome(world: &World, checkers: &Checkers, recorder: &Recorder) -> Outcome {
         lasted,
         failed: checkers.violations().to_vec(),
         exercised,
-        checked: checkers.looked_at().collect(),
-        figures: Figures::of_run(recorder, checkers, &traffic, world.plan().hosts, lasted),
+        checked: checkers.coverage().collect(),
+        metrics: Metrics::of_run(recorder, checkers, &traffic, world.plan().hosts, lasted),
         traffic,
     }
 }
@@ -123,7 +123,7 @@ fn outcome(world: &World, checkers: &Checkers, recorder: &Recorder) -> Outcome {
 ///
 /// The base values are those that the protocols promise (`membership` and `gossip` give the reasons). The plan's
 /// network adds to them: a stalled stream waits for its retry, and a slow link for its data.
-pub fn patience(plan: &Plan) -> Patience {
+pub fn time_limits(plan: &Plan) -> TimeLimits {
     let network = &plan.network;
     let round_trip = Duration::from_micros(2 * (network.latency_us.1 + network.distance_us));
     let slow = match plan.profile {
@@ -165,7 +165,7 @@ pub fn patience(plan: &Plan) -> Patience {
         Duration::ZERO
     };
     const ROUND: Duration = Duration::from_millis(1_200);
-    Patience {
+    TimeLimits {
         crash_known: Duration::from_secs(if stalls { 160 } else { 45 * slow }),
         // A stream stalled by a cut is retried up to a minute later.
         // After a sleep, a host advertises the longest stall, so its crash may take as long as above to be detected.
@@ -177,6 +177,6 @@ pub fn patience(plan: &Plan) -> Patience {
             75
         }),
         converged: 3 * ROUND + 3 * retries + 8 * Duration::from_micros(plan.disk.fsync_us.1) + data + cells,
-        aftermath: Duration::from_secs(45 * slow),
+        grace_period: Duration::from_secs(45 * slow),
     }
 }

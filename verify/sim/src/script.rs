@@ -12,7 +12,7 @@
 //! | `kill H`, `power-cut H`, `stop H`, `leave H`, `pause H`, `resume H`, `start H [wiped\|rolled-back]`, `snapshot H` | a fault on a host |
 //! | `skip DAYS` | days pass in one step, while every machine sleeps or is off: `skip 30d` |
 //! | `evict H` | the admin n0 evicts a member |
-//! | `cut A B`, `mend A B`, `partition A…`, `mend-all`, `reset A B` | a fault in the network |
+//! | `cut A B`, `restore A B`, `partition A…`, `restore-all`, `reset A B` | a fault in the network |
 //! | `set H KEY VALUE`, `delete H KEY`, `add H KEY ELEMENT`, `remove H KEY ELEMENT`, `count H KEY N` | a client writes, without waiting for the answer |
 //! | `wait H majority\|online\|all KEY VALUE` | the same as `set`, with a wait for other members |
 //! | `hold H KIND` | delays frames of this kind (`push`, `chunk`, …) before H receives them |
@@ -20,10 +20,10 @@
 //! | `show H [KEY]` | prints H's state |
 //! | `members H` | prints H's view |
 
+use crate::interceptor::Interceptor;
 use crate::observation::{Damage, Host};
 use crate::plan::{Action, LaptopPlan, NetworkPlan, Plan, Transport, WaitFor};
-use crate::sabotage::Saboteur;
-use crate::words::{self, Line};
+use crate::trace::{self, LineKind};
 use crate::world::World;
 use chinwag_base::{Key, Moment, Value};
 use chinwag_crdt::{Op, Read};
@@ -51,7 +51,7 @@ pub struct ScriptError {
 /// [`ScriptError`]: an unknown command, or one that is impossible at this point.
 pub fn play(text: &str) -> Result<String, ScriptError> {
     let mut out = String::new();
-    let mut stage = Stage::default();
+    let mut player = Player::default();
     let mut printed = String::new();
     let mut lines = text.lines().enumerate();
     while let Some((number, line)) = lines.next() {
@@ -68,8 +68,8 @@ pub fn play(text: &str) -> Result<String, ScriptError> {
                 }
             }
         } else if !line.is_empty() && !line.starts_with('#') {
-            let told = stage.command(line).map_err(|why| ScriptError { line: number + 1, why })?;
-            printed.push_str(&told);
+            let output = player.command(line).map_err(|why| ScriptError { line: number + 1, why })?;
+            printed.push_str(&output);
         }
     }
     Ok(out)
@@ -92,22 +92,22 @@ pub fn difference(expected: &str, played: &str) -> String {
 
 /// Delayed frames.
 #[derive(Default)]
-struct Held {
+struct DelayedFrames {
     rules: Vec<(Host, String)>,
     frames: Vec<(Host, Input)>,
 }
 
 /// Delays frames for a script.
-struct Holder(Rc<RefCell<Held>>);
+struct FrameDelayer(Rc<RefCell<DelayedFrames>>);
 
-impl Saboteur for Holder {
+impl Interceptor for FrameDelayer {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
-        let mut held = self.0.borrow_mut();
+        let mut delayed = self.0.borrow_mut();
         if let Input::Frame { lane, bytes, .. } = &input
-            && let Some(kind) = words::kind_of(*lane, bytes)
-            && held.rules.iter().any(|(at, what)| *at == host && *what == kind)
+            && let Some(kind) = trace::frame_kind(*lane, bytes)
+            && delayed.rules.iter().any(|(at, what)| *at == host && *what == kind)
         {
-            held.frames.push((host, input));
+            delayed.frames.push((host, input));
             return None;
         }
         Some(input)
@@ -115,13 +115,13 @@ impl Saboteur for Holder {
 }
 
 #[derive(Default)]
-struct Stage {
+struct Player {
     world: Option<World>,
-    trace: Rc<RefCell<Vec<(Moment, Line, String)>>>,
-    held: Rc<RefCell<Held>>,
+    trace: Rc<RefCell<Vec<(Moment, LineKind, String)>>>,
+    delayed: Rc<RefCell<DelayedFrames>>,
 }
 
-impl Stage {
+impl Player {
     fn command(&mut self, line: &str) -> Result<String, String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let (name, rest) = words.split_first().ok_or("missing command")?;
@@ -138,7 +138,7 @@ impl Stage {
                 let lines = std::mem::take(&mut *self.trace.borrow_mut());
                 let mut text = String::new();
                 for (at, line, words) in lines {
-                    if line != Line::Input || wanted(&words) {
+                    if line != LineKind::Input || wanted(&words) {
                         let _ = writeln!(text, "{:>7} {words}", at.as_millis());
                     }
                 }
@@ -150,21 +150,23 @@ impl Stage {
                 self.trace.borrow_mut().clear();
             }
             ("hold", [host, kind]) => {
-                self.held.borrow_mut().rules.push((find(world, host)?, (*kind).to_owned()));
+                self.delayed.borrow_mut().rules.push((parse_host(world, host)?, (*kind).to_owned()));
             }
             ("release", [host, how @ ..]) => {
-                let host = find(world, host)?;
-                self.held.borrow_mut().rules.retain(|(at, _)| *at != host);
-                let all = std::mem::take(&mut self.held.borrow_mut().frames);
+                let host = parse_host(world, host)?;
+                self.delayed.borrow_mut().rules.retain(|(at, _)| *at != host);
+                let all = std::mem::take(&mut self.delayed.borrow_mut().frames);
                 let (mut mine, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(at, _)| *at == host);
-                self.held.borrow_mut().frames = others;
+                self.delayed.borrow_mut().frames = others;
                 if how.contains(&"in-reverse") {
                     mine.reverse();
                 }
-                mine.into_iter().for_each(|(host, input)| world.give(host, input));
+                mine.into_iter().for_each(|(host, input)| world.feed(host, input));
             }
-            ("show", [host, keys @ ..]) => return show(world, find(world, host)?, keys.first().copied()),
-            ("members", [host]) => return members(world, find(world, host)?),
+            ("show", [host, keys @ ..]) => {
+                return show(world, parse_host(world, host)?, keys.first().copied());
+            }
+            ("members", [host]) => return members(world, parse_host(world, host)?),
             ("skip", [days]) => {
                 let days: u64 = number(days.strip_suffix('d').ok_or("skip takes days: 30d")?)?;
                 world.skip(Duration::from_secs(days * 24 * 3_600));
@@ -176,17 +178,17 @@ impl Stage {
                     "all" => WaitFor::All,
                     _ => return Err(format!("unknown wait `{wait}`")),
                 };
-                let (host, op) = (find(world, host)?, op("set", key, Some(value))?);
+                let (host, op) = (parse_host(world, host)?, op("set", key, Some(value))?);
                 world.write_ops(host, vec![op], wait);
             }
             ("set" | "delete" | "add" | "remove" | "count", [host, key, value @ ..]) => {
                 let op = op(name, key, value.first().copied())?;
-                let host = find(world, host)?;
+                let host = parse_host(world, host)?;
                 world.write_ops(host, vec![op], WaitFor::Local);
             }
             (name, hosts) => {
                 let action = action(name, hosts, world)?;
-                world.act(action);
+                world.run_action(action);
             }
         }
         Ok(String::new())
@@ -199,12 +201,12 @@ impl Stage {
             hosts: number(hosts)?,
             profile: Profile::Lan,
             heal_ms: u64::from(u32::MAX),
-            calm_ms: 0,
+            settle_ms: 0,
             network: NetworkPlan { latency_us: (9_000, 11_000), ..NetworkPlan::default() },
             disk: crate::plan::DiskPlan { fsync_us: (1_000, 2_000) },
             state: crate::plan::StatePlan::default(),
-            newer: Vec::new(),
-            gone: Vec::new(),
+            newer_protocol: Vec::new(),
+            never_restarted: Vec::new(),
             hostile: Vec::new(),
             laptops: LaptopPlan::default(),
             steps: Vec::new(),
@@ -226,14 +228,14 @@ impl Stage {
                 _ => return Err(format!("unknown overlay setting `{setting}`")),
             }
         }
-        if let Some(why) = plan.fault() {
+        if let Some(why) = plan.validation_error() {
             return Err(why);
         }
         let trace = self.trace.clone();
         let world = World::new(plan).with_tracer(Box::new(move |at, line, text| {
             trace.borrow_mut().push((at, line, text.to_owned()))
         }));
-        Ok(world.with_saboteur(Box::new(Holder(self.held.clone()))))
+        Ok(world.with_interceptor(Box::new(FrameDelayer(self.delayed.clone()))))
     }
 }
 
@@ -249,19 +251,21 @@ fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(number(seconds)?))
 }
 
-fn find(world: &World, text: &str) -> Result<Host, String> {
+fn parse_host(world: &World, text: &str) -> Result<Host, String> {
     let host = text.strip_prefix('n').and_then(|n| n.parse().ok()).map(Host);
     host.filter(|host| host.0 < world.plan().hosts).ok_or_else(|| format!("there is no host `{text}`"))
 }
 
 fn action(name: &str, words: &[&str], world: &World) -> Result<Action, String> {
-    let hosts = || words.iter().map(|word| find(world, word)).collect::<Result<Vec<Host>, String>>();
+    let hosts = || words.iter().map(|word| parse_host(world, word)).collect::<Result<Vec<Host>, String>>();
     Ok(match (name, words) {
-        ("start", [host, "wiped"]) => Action::Start { host: find(world, host)?, damage: Some(Damage::Wiped) },
-        ("start", [host, "rolled-back"]) => {
-            Action::Start { host: find(world, host)?, damage: Some(Damage::RolledBack) }
+        ("start", [host, "wiped"]) => {
+            Action::Start { host: parse_host(world, host)?, damage: Some(Damage::Wiped) }
         }
-        ("mend-all", []) => Action::MendAll,
+        ("start", [host, "rolled-back"]) => {
+            Action::Start { host: parse_host(world, host)?, damage: Some(Damage::RolledBack) }
+        }
+        ("restore-all", []) => Action::RestoreAll,
         ("partition", [_, ..]) => Action::Partition { side: hosts()? },
         (_, [_]) => {
             let host = hosts()?[0];
@@ -282,7 +286,7 @@ fn action(name: &str, words: &[&str], world: &World) -> Result<Action, String> {
             let [from, to] = hosts()?[..] else { return Err("two hosts".to_owned()) };
             match name {
                 "cut" => Action::Cut { from, to },
-                "mend" => Action::Mend { from, to },
+                "restore" => Action::Restore { from, to },
                 "reset" => Action::Reset { one: from, other: to },
                 _ => return Err(format!("unknown command `{name}`")),
             }
@@ -313,7 +317,7 @@ fn show(world: &World, host: Host, only: Option<&str>) -> Result<String, String>
         let _ = writeln!(
             text,
             "{host} {key} = {}",
-            replica.get(&key).as_ref().map_or_else(String::new, words_of_read)
+            replica.get(&key).as_ref().map_or_else(String::new, describe_read)
         );
     }
     if text.is_empty() {
@@ -322,7 +326,7 @@ fn show(world: &World, host: Host, only: Option<&str>) -> Result<String, String>
     Ok(text)
 }
 
-fn words_of_read(read: &Read) -> String {
+fn describe_read(read: &Read) -> String {
     let text = |value: &Value| value.as_text().unwrap_or("?").to_owned();
     match read {
         Read::Register { siblings, .. } => {
@@ -332,10 +336,10 @@ fn words_of_read(read: &Read) -> String {
         Read::Set(elements) => format!("{{{}}}", elements.iter().map(text).collect::<Vec<_>>().join(", ")),
         Read::Flag => "on".to_owned(),
         Read::Map(fields) => {
-            let fields = fields.iter().map(|(name, read)| format!("{name}: {}", words_of_read(read)));
+            let fields = fields.iter().map(|(name, read)| format!("{name}: {}", describe_read(read)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
-        Read::Conflict(reads) => reads.iter().map(words_of_read).collect::<Vec<_>>().join(" or "),
+        Read::Conflict(reads) => reads.iter().map(describe_read).collect::<Vec<_>>().join(" or "),
     }
 }
 
@@ -373,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_their_line() {
+    fn script_errors_name_their_line() {
         for (text, line) in [
             ("run 5s", 1),
             ("overlay 2\nkill n7", 2),

@@ -24,7 +24,7 @@ pub fn shrink(plan: &Plan, checker: &str, progress: &mut dyn FnMut(u64)) -> Plan
 fn smaller(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
     let attempt = |best: &mut Plan, candidate: Plan, fails: &mut dyn FnMut(&Plan) -> bool| {
-        let better = candidate != *best && candidate.fault().is_none() && fails(&candidate);
+        let better = candidate != *best && candidate.validation_error().is_none() && fails(&candidate);
         if better {
             *best = candidate;
         }
@@ -49,10 +49,10 @@ fn smaller(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
         let mut candidate = best.clone();
         candidate.hosts -= 1;
         let last = candidate.hosts;
-        candidate.newer.retain(|host| host.0 < last);
-        candidate.gone.retain(|host| host.0 < last);
+        candidate.newer_protocol.retain(|host| host.0 < last);
+        candidate.never_restarted.retain(|host| host.0 < last);
         candidate.hostile.retain(|hostile| hostile.host.0 < last);
-        candidate.laptops.keep_below(last);
+        candidate.laptops.retain_hosts_below(last);
         if !attempt(&mut best, candidate, fails) {
             break;
         }
@@ -60,8 +60,8 @@ fn smaller(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
     let ordinary: [fn(&mut Plan); 7] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
-        |plan| plan.newer.clear(),
-        |plan| plan.gone.clear(),
+        |plan| plan.newer_protocol.clear(),
+        |plan| plan.never_restarted.clear(),
         |plan| plan.laptops.readers.clear(),
         |plan| plan.laptops.guests.clear(),
         |plan| plan.laptops.read_ms = 0,
@@ -79,12 +79,12 @@ mod tests {
     use super::*;
     use crate::observation::Host;
     use crate::plan::Action;
-    use crate::swarm::{Wishes, draw};
+    use crate::swarm::{Overrides, draw};
 
     /// The failure needs a kill before a partition; all other steps are removed.
     #[test]
-    fn only_what_a_failure_needs_is_left() {
-        let mut plan = draw(1, &Wishes { hosts: Some(9), ..Wishes::default() });
+    fn shrinking_keeps_only_the_steps_that_the_failure_needs() {
+        let mut plan = draw(1, &Overrides { hosts: Some(9), ..Overrides::default() });
         let at = |at_ms: u64, action: Action| crate::plan::Step { at_ms, action };
         plan.steps.push(at(6_000, Action::Kill { host: Host(2) }));
         plan.steps.push(at(7_000, Action::Partition { side: vec![Host(0)] }));

@@ -8,8 +8,8 @@ mod laptops;
 
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, StatePlan, Step, Transport, Trick,
-    WaitFor, Wish,
+    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan,
+    Step, Transport, WaitFor,
 };
 use chinwag_membership::Profile;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 /// Fixed properties of a drawn plan, whatever the seed.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Wishes {
+pub struct Overrides {
     /// Number of hosts.
     pub hosts: Option<u32>,
     /// Fraction of packets lost.
@@ -73,23 +73,23 @@ const KINDS: [Kind; 12] = [
 ];
 
 /// Draws the plan of a seed.
-pub fn draw(seed: u64, wishes: &Wishes) -> Plan {
+pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     // A separate random stream from the world's, which starts with the same seed.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(1);
     let hosts = draw_hosts(&mut rng);
-    let hosts = wishes.hosts.unwrap_or(hosts);
-    let duration_ms = wishes.duration_ms.unwrap_or_else(|| rng.random_range(20_000..60_000));
-    let network = draw_network(&mut rng, wishes);
+    let hosts = overrides.hosts.unwrap_or(hosts);
+    let duration_ms = overrides.duration_ms.unwrap_or_else(|| rng.random_range(20_000..60_000));
+    let network = draw_network(&mut rng, overrides);
     let profile =
         *[Profile::Fast, Profile::Lan, Profile::Lan, Profile::Wan].choose(&mut rng).expect(NOT_EMPTY);
     let mut kinds: BTreeSet<Kind> = KINDS.into_iter().filter(|_| rng.random_bool(0.35)).collect();
-    if wishes.quiet || wishes.partition_ms.is_some() {
+    if overrides.quiet || overrides.partition_ms.is_some() {
         kinds.clear();
     }
     // Some overlays have one permanent crash and no fault that would excuse a missed detection.
-    let is_last_word = !kinds.is_empty() && hosts >= 3 && rng.random_bool(0.12);
-    if is_last_word {
+    let has_single_crash = !kinds.is_empty() && hosts >= 3 && rng.random_bool(0.12);
+    if has_single_crash {
         kinds.retain(|kind| {
             matches!(kind, Kind::Resets | Kind::Clocks | Kind::SlowDisks | Kind::FullDisks | Kind::Losses)
         });
@@ -97,40 +97,44 @@ pub fn draw(seed: u64, wishes: &Wishes) -> Plan {
     let mut plan = Plan {
         seed,
         hosts,
-        profile: wishes.profile.unwrap_or(profile),
+        profile: overrides.profile.unwrap_or(profile),
         // All hosts have joined before the first fault.
         heal_ms: BEGIN_MS + duration_ms,
-        calm_ms: 4_000,
+        settle_ms: 4_000,
         network,
         disk: DiskPlan { fsync_us: if rng.random_bool(0.8) { (300, 3_000) } else { (5_000, 40_000) } },
         state: draw_state(seed),
-        newer: if rng.random_bool(0.2) { (0..hosts).step_by(2).map(Host).collect() } else { Vec::new() },
-        gone: Vec::new(),
+        newer_protocol: if rng.random_bool(0.2) {
+            (0..hosts).step_by(2).map(Host).collect()
+        } else {
+            Vec::new()
+        },
+        never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
         steps: Vec::new(),
     };
-    let mut fate = Fate { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
+    let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
     for kind in &kinds {
-        fate.draw(*kind);
+        builder.draw(*kind);
     }
-    if is_last_word {
-        fate.end_one();
+    if has_single_crash {
+        builder.crash_permanently();
     }
-    if let Some(lasts_ms) = wishes.partition_ms {
-        fate.halve(lasts_ms);
+    if let Some(lasts_ms) = overrides.partition_ms {
+        builder.partition_in_half(lasts_ms);
     }
-    fate.work(wishes);
-    if !wishes.quiet {
+    builder.draw_client_ops(overrides);
+    if !overrides.quiet {
         draw_hostile(&mut plan);
     }
-    let is_experiment = wishes.quiet || wishes.partition_ms.is_some() || wishes.hosts.is_some();
-    laptops::draw(&mut plan, wishes.laptops.or(is_experiment.then_some(false)));
+    let is_experiment = overrides.quiet || overrides.partition_ms.is_some() || overrides.hosts.is_some();
+    laptops::draw(&mut plan, overrides.laptops.or(is_experiment.then_some(false)));
     if plan
-        .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.gone.contains(host)))
+        .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.never_restarted.contains(host)))
     {
         // Long enough for every host to detect it.
-        plan.calm_ms = if plan.profile == Profile::Wan { 95_000 } else { 50_000 };
+        plan.settle_ms = if plan.profile == Profile::Wan { 95_000 } else { 50_000 };
     }
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
@@ -157,29 +161,37 @@ fn draw_state(seed: u64) -> StatePlan {
 /// In a third of the plans, one host in five is hostile, at least one of four. Uses a random stream of its own, so that
 /// other draws stay the same.
 fn draw_hostile(plan: &mut Plan) {
-    const TRICKS: [Trick; 7] =
-        [Trick::Omit, Trick::Boast, Trick::Erase, Trick::Forge, Trick::Write, Trick::Invent, Trick::Flood];
+    const ATTACKS: [Attack; 7] = [
+        Attack::Omit,
+        Attack::Overclaim,
+        Attack::Erase,
+        Attack::Forge,
+        Attack::Write,
+        Attack::Invent,
+        Attack::Flood,
+    ];
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
     rng.set_stream(3);
     if !(4..=12).contains(&plan.hosts) || !rng.random_bool(0.5) {
         return;
     }
     // The founder evicts them.
-    let mut others: Vec<Host> = (1..plan.hosts).map(Host).filter(|host| !plan.gone.contains(host)).collect();
+    let mut others: Vec<Host> =
+        (1..plan.hosts).map(Host).filter(|host| !plan.never_restarted.contains(host)).collect();
     others.shuffle(&mut rng);
     for host in others.into_iter().take((plan.hosts as usize / 5).max(1)) {
         let role = [HostileRole::Reader, HostileRole::Member];
         let role = *role.choose(&mut rng).expect(NOT_EMPTY);
-        let tricks = TRICKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
-        plan.hostile.push(Hostile { host, role, tricks });
-        plan.steps.retain(|step| !step.action.is_work() || !step.action.hosts().contains(&host));
+        let attacks = ATTACKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
+        plan.hostile.push(Hostile { host, role, attacks });
+        plan.steps.retain(|step| !step.action.is_client_op() || !step.action.hosts().contains(&host));
     }
 }
 
 /// When faults and client operations begin, in milliseconds.
 const BEGIN_MS: u64 = 5_000;
 /// Time until all members know an advertised stall; the `wan` profile takes twice as long.
-const ADMITTED_MS: u64 = 12_000;
+const STALL_SPREAD_MS: u64 = 12_000;
 const NOT_EMPTY: &str = "an element, because the list is not empty";
 
 /// Draws mostly few hosts: most bugs need only three.
@@ -192,7 +204,7 @@ fn draw_hosts(rng: &mut ChaCha8Rng) -> u32 {
     }
 }
 
-fn draw_network(rng: &mut ChaCha8Rng, wishes: &Wishes) -> NetworkPlan {
+fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
     let transport = *[Transport::Tcp, Transport::Tcp, Transport::Quic, Transport::Datagrams]
         .choose(rng)
         .expect(NOT_EMPTY);
@@ -208,51 +220,51 @@ fn draw_network(rng: &mut ChaCha8Rng, wishes: &Wishes) -> NetworkPlan {
         reorder: if rng.random_bool(0.5) { 0.05 } else { 0.0 },
         bytes_per_second: rng.random_bool(0.2).then(|| rng.random_range(50_000..2_000_000)),
     };
-    if wishes.quiet {
+    if overrides.quiet {
         (network.loss, network.duplicates, network.reorder) = (0.0, 0.0, 0.0);
         (network.bytes_per_second, network.latency_us) = (None, (1_000, 50_000));
     }
-    network.loss = wishes.loss.unwrap_or(network.loss);
-    network.transport = wishes.transport.unwrap_or(network.transport);
+    network.loss = overrides.loss.unwrap_or(network.loss);
+    network.transport = overrides.transport.unwrap_or(network.transport);
     network
 }
 
 /// Draws faults.
-struct Fate<'a> {
+struct PlanBuilder<'a> {
     rng: &'a mut ChaCha8Rng,
     plan: &'a mut Plan,
     begin_ms: u64,
 }
 
-impl Fate<'_> {
+impl PlanBuilder<'_> {
     fn draw(&mut self, kind: Kind) {
         let times = self.rng.random_range(1..=4);
         for _ in 0..times {
             let at = self.any_time();
-            let lasts = self.rng.random_range(500..12_000);
+            let duration_ms = self.rng.random_range(500..12_000);
             let host = self.any_host();
             match kind {
-                Kind::Kills => self.down(at, lasts, Action::Kill { host }, host, None),
-                Kind::PowerCuts => self.down(at, lasts, Action::PowerCut { host }, host, None),
-                Kind::Damage => self.damage(at, lasts, host),
+                Kind::Kills => self.down(at, duration_ms, Action::Kill { host }, host, None),
+                Kind::PowerCuts => self.down(at, duration_ms, Action::PowerCut { host }, host, None),
+                Kind::Damage => self.damage(at, duration_ms, host),
                 Kind::Pauses => {
                     // And once more, when all members know the advertised stall.
-                    let admitted_ms =
-                        if self.plan.profile == Profile::Wan { 2 * ADMITTED_MS } else { ADMITTED_MS };
-                    for at in [at, at + lasts + admitted_ms] {
+                    let spread_ms =
+                        if self.plan.profile == Profile::Wan { 2 * STALL_SPREAD_MS } else { STALL_SPREAD_MS };
+                    for at in [at, at + duration_ms + spread_ms] {
                         self.push(at, Action::Pause { host });
-                        self.push(at + lasts, Action::Resume { host });
+                        self.push(at + duration_ms, Action::Resume { host });
                     }
                 }
                 Kind::OneWayCuts => {
                     let (from, to) = (host, self.any_host());
                     self.push(at, Action::Cut { from, to });
-                    self.push(at + lasts, Action::Mend { from, to });
+                    self.push(at + duration_ms, Action::Restore { from, to });
                 }
                 Kind::Partitions => {
                     let side = self.side();
                     self.push(at, Action::Partition { side });
-                    self.push(at + lasts, Action::MendAll);
+                    self.push(at + duration_ms, Action::RestoreAll);
                 }
                 Kind::Resets => {
                     let other = self.any_host();
@@ -265,20 +277,20 @@ impl Fate<'_> {
                 Kind::SlowDisks => {
                     let fsync_ms = self.rng.random_range(50..1_500);
                     self.push(at, Action::SlowDisk { host, fsync_ms });
-                    self.push(at + lasts, Action::GoodDisk { host });
+                    self.push(at + duration_ms, Action::GoodDisk { host });
                 }
                 Kind::FullDisks => {
                     self.push(at, Action::FullDisk { host });
-                    self.push(at + lasts, Action::GoodDisk { host });
+                    self.push(at + duration_ms, Action::GoodDisk { host });
                 }
                 Kind::Losses => {
                     let share = f64::from(self.rng.random_range(5..=40)) / 100.0;
                     self.push(at, Action::Loss { share });
-                    self.push(at + lasts, Action::Loss { share: self.plan.network.loss });
+                    self.push(at + duration_ms, Action::Loss { share: self.plan.network.loss });
                 }
                 Kind::Departures => {
                     self.push(at, Action::Stop { host });
-                    self.plan.gone.push(host);
+                    self.plan.never_restarted.push(host);
                 }
             }
             if matches!(kind, Kind::Departures | Kind::Damage | Kind::Partitions) {
@@ -288,50 +300,54 @@ impl Fate<'_> {
     }
 
     /// Stops a process for a while; sometimes permanently.
-    fn down(&mut self, at: u64, lasts: u64, how: Action, host: Host, damage: Option<Damage>) {
+    fn down(&mut self, at: u64, duration_ms: u64, how: Action, host: Host, damage: Option<Damage>) {
         self.push(at, how);
-        if self.plan.hosts >= 5 && self.plan.gone.is_empty() && damage.is_none() && self.rng.random_bool(0.15)
+        if self.plan.hosts >= 5
+            && self.plan.never_restarted.is_empty()
+            && damage.is_none()
+            && self.rng.random_bool(0.15)
         {
-            self.plan.gone.push(host);
+            self.plan.never_restarted.push(host);
         } else {
-            self.push(at + lasts, Action::Start { host, damage });
+            self.push(at + duration_ms, Action::Start { host, damage });
         }
     }
 
     /// Stops one host permanently.
-    fn end_one(&mut self) {
+    fn crash_permanently(&mut self) {
         let (at, host) = (self.any_time(), self.any_host());
         let how = if self.rng.random_bool(0.5) { Action::Kill { host } } else { Action::PowerCut { host } };
         self.push(at, how);
-        self.plan.gone.push(host);
+        self.plan.never_restarted.push(host);
     }
 
-    fn damage(&mut self, at: u64, lasts: u64, host: Host) {
+    fn damage(&mut self, at: u64, duration_ms: u64, host: Host) {
         let how = *[Damage::Wiped, Damage::RolledBack, Damage::Corrupt].choose(self.rng).expect(NOT_EMPTY);
         if how == Damage::RolledBack {
             let earlier = self.rng.random_range(self.begin_ms..=at);
             self.push(earlier, Action::Snapshot { host });
         }
-        self.down(at, lasts, Action::PowerCut { host }, host, Some(how));
+        self.down(at, duration_ms, Action::PowerCut { host }, host, Some(how));
     }
 
     /// Partitions the hosts into two halves.
-    fn halve(&mut self, lasts_ms: u64) {
+    fn partition_in_half(&mut self, lasts_ms: u64) {
         let at = self.begin_ms + (self.plan.heal_ms - self.begin_ms).saturating_sub(lasts_ms) / 2;
         let side = (0..self.plan.hosts / 2).map(Host).collect();
         self.push(at, Action::Partition { side });
-        self.push(at + lasts_ms, Action::MendAll);
+        self.push(at + lasts_ms, Action::RestoreAll);
     }
 
     /// Draws the client operations.
-    fn work(&mut self, wishes: &Wishes) {
-        let writes = wishes.writes.unwrap_or_else(|| *[20, 100, 300, 600].choose(self.rng).expect(NOT_EMPTY));
+    fn draw_client_ops(&mut self, overrides: &Overrides) {
+        let writes =
+            overrides.writes.unwrap_or_else(|| *[20, 100, 300, 600].choose(self.rng).expect(NOT_EMPTY));
         let keys = self.rng.random_range(1..=6);
-        let puts = if wishes.quiet { 0 } else { self.rng.random_range(0..=40) };
+        let puts = if overrides.quiet { 0 } else { self.rng.random_range(0..=40) };
         for _ in 0..writes {
             let (at, host) = (self.any_time(), self.any_host());
             let len = if self.rng.random_bool(0.8) { 1 } else { self.rng.random_range(2..=5) };
-            let ops = (0..len).map(|_| self.wish(keys)).collect();
+            let ops = (0..len).map(|_| self.draw_op(keys)).collect();
             let wait = *[WaitFor::Local, WaitFor::Local, WaitFor::Majority, WaitFor::All]
                 .choose(self.rng)
                 .expect(NOT_EMPTY);
@@ -343,16 +359,16 @@ impl Fate<'_> {
         }
     }
 
-    fn wish(&mut self, keys: u32) -> Wish {
+    fn draw_op(&mut self, keys: u32) -> PlannedOp {
         let key = self.rng.random_range(0..keys);
         match self.rng.random_range(0..20) {
-            0..5 => Wish::Set(key),
-            5..6 => Wish::Delete(key),
-            6..11 => Wish::Add(key),
-            11..13 => Wish::Remove(key),
-            13..17 => Wish::Increment(key),
-            17..19 => Wish::Tally(key),
-            _ => Wish::ResetTally(key),
+            0..5 => PlannedOp::Set(key),
+            5..6 => PlannedOp::Delete(key),
+            6..11 => PlannedOp::Add(key),
+            11..13 => PlannedOp::Remove(key),
+            13..17 => PlannedOp::Increment(key),
+            17..19 => PlannedOp::Tally(key),
+            _ => PlannedOp::ResetTally(key),
         }
     }
 

@@ -36,7 +36,7 @@ fn invalid_arguments_are_refused() {
     ] {
         let out = Command::new(PROGRAM).args(&args).output().unwrap();
         assert_eq!(out.status.code(), Some(2), "{args:?}");
-        let told = String::from_utf8_lossy(&out.stderr).into_owned();
-        assert!(told.contains(why), "{args:?}: {told}");
+        let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
+        assert!(stderr.contains(why), "{args:?}: {stderr}");
     }
 }

@@ -31,15 +31,15 @@
 //! perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows, and sessions by key
 //! instead of by range.
 
-pub mod library;
-pub mod life;
+pub mod cache;
 pub mod mutants;
+pub mod process;
 pub mod rules;
 pub mod writes;
 
-use crate::deltas::writes::Ask;
-use library::{Image, ImageId, Library, Verdict};
-use life::Step;
+use crate::deltas::writes::ClientOp;
+use cache::{Snapshot, SnapshotId, StateCache, Verdict};
+use process::Step;
 use rules::Rules;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -47,17 +47,17 @@ use std::sync::Arc;
 use writes::WriteId;
 
 /// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, doomed dots.
-pub const SAME: &str = "cells have the effect of their entries";
+pub const CELLS_EQUAL_ENTRIES: &str = "cells have the effect of their entries";
 /// A replica that covers all writes shows exactly the values given by the definition.
 pub const EXACT: &str = "a replica that covers all writes is exact";
 /// A value removed by a covered write isn't shown.
-pub const GONE: &str = "removed values stay removed";
+pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// A covered value that no write has removed is shown.
-pub const SURVIVES: &str = "covered live values are shown";
+pub const NO_LOST_VALUE: &str = "covered live values are shown";
 /// Recovery from a disk gives the replica that wrote it, except for dropped floors.
-pub const REPLAYED: &str = "recovery gives the same replica";
+pub const RECOVERY_IS_EXACT: &str = "recovery gives the same replica";
 /// Entries, promises and slices of correct replicas are accepted.
-pub const TAKEN: &str = "no correct message is refused";
+pub const NOTHING_REFUSED: &str = "no correct message is refused";
 
 /// The number of actions per run, and the replicas that perform them.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +65,7 @@ pub struct Bounds {
     /// The keys.
     pub keys: &'static [&'static str],
     /// The client operations.
-    pub asks: &'static [Ask],
+    pub ops: &'static [ClientOp],
     /// The replicas that write.
     pub writers: &'static [usize],
     /// The replicas that start sessions.
@@ -86,7 +86,7 @@ pub struct Bounds {
 
 /// Numbers of actions so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Count {
+pub struct ActionCounts {
     /// Sessions started.
     pub sessions: u8,
     /// Sessions abandoned.
@@ -103,12 +103,12 @@ pub struct Count {
 #[derive(Debug)]
 pub struct Replicas<R> {
     bounds: Bounds,
-    library: Arc<Library<R>>,
+    cache: Arc<StateCache<R>>,
 }
 
 impl<R> Clone for Replicas<R> {
     fn clone(&self) -> Self {
-        Replicas { bounds: self.bounds, library: self.library.clone() }
+        Replicas { bounds: self.bounds, cache: self.cache.clone() }
     }
 }
 
@@ -116,11 +116,11 @@ impl<R> Clone for Replicas<R> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
     /// The replicas, by their numbers in the library.
-    pub replicas: [ImageId; 3],
+    pub replicas: [SnapshotId; 3],
     /// All writes.
     pub made: BTreeSet<WriteId>,
     /// How much has happened.
-    pub count: Count,
+    pub count: ActionCounts,
 }
 
 /// One step of one replica.
@@ -137,44 +137,44 @@ pub struct Action {
 impl<R: Rules> Replicas<R> {
     /// The model under `rules`, within `bounds`.
     pub fn new(rules: R, bounds: Bounds) -> Self {
-        Replicas { bounds, library: Arc::new(Library::new(rules, bounds.keys)) }
+        Replicas { bounds, cache: Arc::new(StateCache::new(rules, bounds.keys)) }
     }
 
-    fn images(&self, run: &Run) -> [Arc<Image>; 3] {
-        run.replicas.map(|id| self.library.image(id))
+    fn snapshots(&self, run: &Run) -> [Arc<Snapshot>; 3] {
+        run.replicas.map(|id| self.cache.snapshot(id))
     }
 
     fn every(&self, run: &Run, holds: impl Fn(Verdict) -> bool) -> bool {
-        run.replicas.iter().all(|id| holds(self.library.judge(*id, &run.made)))
+        run.replicas.iter().all(|id| holds(self.cache.compare_with_spec(*id, &run.made)))
     }
 
-    fn entries(&self, run: &Run, image: &Image) -> Vec<Step> {
-        let new = run.made.iter().copied().filter(|id| !self.library.covers(image, *id));
+    fn entries(&self, run: &Run, snapshot: &Snapshot) -> Vec<Step> {
+        let new = run.made.iter().copied().filter(|id| !self.cache.covers(snapshot, *id));
         new.map(Step::Entry).collect()
     }
 
-    fn session(&self, run: &Run, images: &[Arc<Image>; 3], at: usize, actions: &mut Vec<Action>) {
+    fn session(&self, run: &Run, snapshots: &[Arc<Snapshot>; 3], at: usize, actions: &mut Vec<Action>) {
         let (bounds, count) = (&self.bounds, &run.count);
         let others = [0, 1, 2].into_iter().filter(|from| *from != at);
-        let mut told = BTreeSet::new();
+        let mut sent = BTreeSet::new();
         for from in others {
             let mut push = |step| actions.push(Action { at, from: Some(from), step });
             if count.sessions < bounds.sessions && bounds.receivers.contains(&at) {
-                push(Step::Promise(self.library.promise(&images[from])));
+                push(Step::Promise(self.cache.promise(&snapshots[from])));
             }
             for bytes in [1, usize::MAX] {
-                let slice = self.library.slice(&images[from], &images[at], bytes);
+                let slice = self.cache.slice(&snapshots[from], &snapshots[at], bytes);
                 slice
-                    .filter(|slice| told.insert(*slice))
+                    .filter(|slice| sent.insert(*slice))
                     .into_iter()
                     .for_each(|slice| push(Step::Join(slice)));
             }
         }
         let mut push = |step| actions.push(Action { at, from: None, step });
-        if images[at].life.is_told {
+        if snapshots[at].process.has_all_slices {
             push(Step::Cover);
         }
-        if images[at].replica().session().is_some() && count.breaks < bounds.breaks {
+        if snapshots[at].replica().session().is_some() && count.breaks < bounds.breaks {
             push(Step::Break);
         }
     }
@@ -185,24 +185,24 @@ impl<R: Rules> Model for Replicas<R> {
     type Action = Action;
 
     fn init_states(&self) -> Vec<Run> {
-        let replicas = [0, 1, 2].map(|at| self.library.blank(at));
-        vec![Run { replicas, made: BTreeSet::new(), count: Count::default() }]
+        let replicas = [0, 1, 2].map(|at| self.cache.initial(at));
+        vec![Run { replicas, made: BTreeSet::new(), count: ActionCounts::default() }]
     }
 
     fn actions(&self, run: &Run, actions: &mut Vec<Action>) {
-        let images = self.images(run);
+        let snapshots = self.snapshots(run);
         let (bounds, count) = (&self.bounds, &run.count);
-        for (at, image) in images.iter().enumerate() {
+        for (at, snapshot) in snapshots.iter().enumerate() {
             let mut push = |step| actions.push(Action { at, from: None, step });
             if run.made.len() < usize::from(bounds.writes) && bounds.writers.contains(&at) {
                 for key in 0..bounds.keys.len() {
-                    let local = |ask: &Ask| Step::Local { ask: *ask, key, count: run.made.len() };
-                    bounds.asks.iter().map(local).for_each(&mut push);
+                    let local = |op: &ClientOp| Step::Local { op: *op, key, count: run.made.len() };
+                    bounds.ops.iter().map(local).for_each(&mut push);
                 }
             }
-            self.entries(run, image).into_iter().for_each(&mut push);
+            self.entries(run, snapshot).into_iter().for_each(&mut push);
             if count.drops < bounds.drops {
-                push(Step::DropFloors(self.library.over(image, &images, &run.made)));
+                push(Step::DropFloors(self.cache.droppable_floors(snapshot, &snapshots, &run.made)));
             }
             if count.checkpoints < bounds.checkpoints {
                 push(Step::Checkpoint);
@@ -210,13 +210,13 @@ impl<R: Rules> Model for Replicas<R> {
             if count.restarts < bounds.restarts {
                 push(Step::Restart);
             }
-            self.session(run, &images, at, actions);
+            self.session(run, &snapshots, at, actions);
         }
     }
 
     fn next_state(&self, before: &Run, Action { at, step, .. }: Action) -> Option<Run> {
         let mut run = before.clone();
-        let (after, write) = self.library.step(run.replicas[at], &step)?;
+        let (after, write) = self.cache.step(run.replicas[at], &step)?;
         run.replicas[at] = after;
         run.made.extend(write);
         if run == *before {
@@ -236,32 +236,38 @@ impl<R: Rules> Model for Replicas<R> {
     fn format_action(&self, Action { at, from, step }: &Action) -> String {
         let from = from.map(|from| format!(" from replica {from}")).unwrap_or_default();
         match step {
-            Step::Local { ask, key, .. } => {
-                format!("replica {at} writes {ask:?} to `{}`", self.bounds.keys[*key])
+            Step::Local { op, key, .. } => {
+                format!("replica {at} writes {op:?} to `{}`", self.bounds.keys[*key])
             }
-            Step::Entry(id) => format!("replica {at} receives {}", self.library.describe(*id)),
-            other => format!("replica {at}{from}: {}", self.library.describe_message(other)),
+            Step::Entry(id) => format!("replica {at} receives {}", self.cache.describe(*id)),
+            other => format!("replica {at}{from}: {}", self.cache.describe_message(other)),
         }
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(SAME, |model, run: &Run| model.every(run, |verdict| verdict.is_as_by_entries)),
+            Property::always(CELLS_EQUAL_ENTRIES, |model, run: &Run| {
+                model.every(run, |verdict| verdict.equals_replay)
+            }),
             Property::always(EXACT, |model, run: &Run| {
                 model.every(run, |verdict| verdict.is_exact || !verdict.covers_all)
             }),
-            Property::always(GONE, |model, run: &Run| model.every(run, |verdict| !verdict.shows_dead)),
-            Property::always(SURVIVES, |model, run: &Run| model.every(run, |verdict| !verdict.hides_live)),
-            Property::always(REPLAYED, |model, run: &Run| {
-                model.images(run).iter().all(|image| image.is_on_disk)
+            Property::always(NO_RESURRECTION, |model, run: &Run| {
+                model.every(run, |verdict| !verdict.shows_dead)
             }),
-            Property::always(TAKEN, |model, run: &Run| {
-                model.images(run).iter().all(|image| !image.life.has_refused)
+            Property::always(NO_LOST_VALUE, |model, run: &Run| {
+                model.every(run, |verdict| !verdict.hides_live)
+            }),
+            Property::always(RECOVERY_IS_EXACT, |model, run: &Run| {
+                model.snapshots(run).iter().all(|snapshot| snapshot.is_on_disk)
+            }),
+            Property::always(NOTHING_REFUSED, |model, run: &Run| {
+                model.snapshots(run).iter().all(|snapshot| !snapshot.process.has_refused)
             }),
             Property::sometimes("all cover all, and sessions are over", |model, run: &Run| {
                 run.made.len() == usize::from(model.bounds.writes)
                     && run.count.sessions == model.bounds.sessions
-                    && model.images(run).iter().all(|image| image.replica().session().is_none())
+                    && model.snapshots(run).iter().all(|snapshot| snapshot.replica().session().is_none())
                     && model.every(run, |verdict| verdict.covers_all)
             }),
         ]

@@ -5,30 +5,30 @@ use chinwag_crdt::{Clock, Dot, Extent, Part, Replica, Slice, TransferContext};
 
 /// Promised entries are accepted during the session.
 #[derive(Debug, Clone, Copy)]
-pub struct PromisedIsTaken;
+pub struct AcceptsCoveredEntries;
 
-impl Rules for PromisedIsTaken {
-    fn takes_what_is_promised(&self) -> bool {
+impl Rules for AcceptsCoveredEntries {
+    fn accepts_covered_entries(&self) -> bool {
         true
     }
 }
 
 /// A promise omits the doomed dots.
 #[derive(Debug, Clone, Copy)]
-pub struct PromiseWithoutDoomed;
+pub struct ContextWithoutPendingRemovals;
 
-impl Rules for PromiseWithoutDoomed {
-    fn promised(&self, replica: &Replica) -> TransferContext {
+impl Rules for ContextWithoutPendingRemovals {
+    fn transfer_context(&self, replica: &Replica) -> TransferContext {
         TransferContext { pending_removals: Vec::new(), ..replica.transfer_context() }
     }
 }
 
 /// A promise omits the floors.
 #[derive(Debug, Clone, Copy)]
-pub struct PromiseWithoutFloors;
+pub struct ContextWithoutFloors;
 
-impl Rules for PromiseWithoutFloors {
-    fn promised(&self, replica: &Replica) -> TransferContext {
+impl Rules for ContextWithoutFloors {
+    fn transfer_context(&self, replica: &Replica) -> TransferContext {
         TransferContext { floors: Vec::new(), ..replica.transfer_context() }
     }
 }
@@ -56,39 +56,39 @@ impl Rules for CoveredTooEarly {
 
 /// Slices are accepted from any replica.
 #[derive(Debug, Clone, Copy)]
-pub struct AnybodyTells;
+pub struct AnyReplicaSendsSlices;
 
-impl Rules for AnybodyTells {
-    fn may_tell(&self, _: &Replica, _: &Clock) -> bool {
+impl Rules for AnyReplicaSendsSlices {
+    fn may_send_slices(&self, _: &Replica, _: &Clock) -> bool {
         true
     }
 }
 
 /// Abandoned sessions aren't logged.
 #[derive(Debug, Clone, Copy)]
-pub struct BrokenIsNotLogged;
+pub struct AbandonIsNotLogged;
 
-impl Rules for BrokenIsNotLogged {
-    fn logs_what_is_broken(&self) -> bool {
+impl Rules for AbandonIsNotLogged {
+    fn logs_abandoned_sessions(&self) -> bool {
         false
     }
 }
 
 /// Floors are dropped while increments of their run are still in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct FloorsGoUnseen;
+pub struct DropsFloorsWithIncrementsInFlight;
 
-impl Rules for FloorsGoUnseen {
-    fn drops_floors(&self, _: bool, begins_anew: bool) -> bool {
-        begins_anew
+impl Rules for DropsFloorsWithIncrementsInFlight {
+    fn drops_floors(&self, _: bool, starts_new_run: bool) -> bool {
+        starts_new_run
     }
 }
 
 /// Floors are dropped while their run may still grow.
 #[derive(Debug, Clone, Copy)]
-pub struct FloorsGoTooEarly;
+pub struct DropsFloorsOfOpenRuns;
 
-impl Rules for FloorsGoTooEarly {
+impl Rules for DropsFloorsOfOpenRuns {
     fn drops_floors(&self, knows_all: bool, _: bool) -> bool {
         knows_all
     }
@@ -96,9 +96,9 @@ impl Rules for FloorsGoTooEarly {
 
 /// Floors without a run are omitted from promises: they are invisible, so cells that differ only in them look equal.
 #[derive(Debug, Clone, Copy)]
-pub struct FloorsAreNotTold;
+pub struct OmitsFloorsWithoutRuns;
 
-impl Rules for FloorsAreNotTold {
+impl Rules for OmitsFloorsWithoutRuns {
     fn joined(&self, slice: &Slice) -> Vec<Slice> {
         let mut slice = slice.clone();
         for (_, parts) in &mut slice.cells {
@@ -110,7 +110,7 @@ impl Rules for FloorsAreNotTold {
 
 /// The clock of a promise has no gaps: a writer's highest counter covers all below it.
 #[derive(Debug, Clone, Copy)]
-pub struct PromiseWithoutGaps;
+pub struct ContextWithoutGaps;
 
 fn without_gaps(clock: &Clock) -> Clock {
     let mut whole = Clock::new();
@@ -122,12 +122,12 @@ fn without_gaps(clock: &Clock) -> Clock {
     whole
 }
 
-impl Rules for PromiseWithoutGaps {
-    fn promised(&self, replica: &Replica) -> TransferContext {
+impl Rules for ContextWithoutGaps {
+    fn transfer_context(&self, replica: &Replica) -> TransferContext {
         TransferContext { clock: without_gaps(replica.clock()), ..replica.transfer_context() }
     }
 
-    fn may_tell(&self, replica: &Replica, clock: &Clock) -> bool {
+    fn may_send_slices(&self, replica: &Replica, clock: &Clock) -> bool {
         without_gaps(replica.clock()).contains_all(clock)
     }
 }

@@ -1,22 +1,22 @@
 //! The rules for whole cells: those of a real [`Replica`], unless a mutant replaces one.
 
-use super::life;
+use super::process;
 use chinwag_crdt::{Clock, Replica, Slice, TransferContext};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
     /// Whether promised entries are accepted during a session.
-    fn takes_what_is_promised(&self) -> bool {
+    fn accepts_covered_entries(&self) -> bool {
         false
     }
 
     /// The promise of that replica.
-    fn promised(&self, replica: &Replica) -> TransferContext {
+    fn transfer_context(&self, replica: &Replica) -> TransferContext {
         replica.transfer_context()
     }
 
     /// Whether that replica may send slices for a session with this clock.
-    fn may_tell(&self, replica: &Replica, clock: &Clock) -> bool {
+    fn may_send_slices(&self, replica: &Replica, clock: &Clock) -> bool {
         replica.clock().contains_all(clock)
     }
 
@@ -27,23 +27,23 @@ pub trait Rules: Clone + Send + Sync + 'static {
 
     /// Whether this is the last slice.
     fn is_last(&self, slice: &Slice) -> bool {
-        life::is_last(slice)
+        process::is_last(slice)
     }
 
     /// Whether abandoned sessions are logged.
-    fn logs_what_is_broken(&self) -> bool {
+    fn logs_abandoned_sessions(&self) -> bool {
         true
     }
 
     /// Whether to drop the floors of a replica's run, given whether all its writes are covered here, and whether its
     /// next increment starts a new run.
-    fn drops_floors(&self, knows_all: bool, begins_anew: bool) -> bool {
-        knows_all && begins_anew
+    fn drops_floors(&self, knows_all: bool, starts_new_run: bool) -> bool {
+        knows_all && starts_new_run
     }
 }
 
 /// The daemon's rules.
 #[derive(Debug, Clone, Copy)]
-pub struct Sound;
+pub struct Correct;
 
-impl Rules for Sound {}
+impl Rules for Correct {}

@@ -3,7 +3,7 @@
 //! As in [`deltas::writes`](crate::deltas::writes), but a write replaces what its writer *saw*, which may be more than
 //! its clock covers during a session or after an abandoned one.
 
-use crate::deltas::writes::Ask;
+use crate::deltas::writes::ClientOp;
 use chinwag_base::Key;
 use chinwag_crdt::{Dot, Entry, Kind, Part};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,16 +18,16 @@ pub struct Write {
     /// Its log entry, as the replica made it.
     pub entry: Arc<Entry>,
     /// The operation.
-    pub ask: Ask,
+    pub op: ClientOp,
     /// The dots that it replaces: all that its writer saw.
-    pub kills: BTreeSet<Dot>,
+    pub overwrites: BTreeSet<Dot>,
 }
 
 impl Write {
-    fn kills(&self, other: &Write) -> bool {
-        self.kills.contains(&other.entry.dot)
+    fn overwrites(&self, other: &Write) -> bool {
+        self.overwrites.contains(&other.entry.dot)
             && self.entry.key == other.entry.key
-            && self.ask.replaces() == other.ask.brings()
+            && self.op.replaces() == other.op.adds()
     }
 }
 
@@ -56,21 +56,21 @@ impl Writes {
 
     /// The writes with a value that none of the others replaces.
     pub(crate) fn live(&self, made: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
-        let brings = |id: &WriteId| self.all[*id].ask.brings().is_some();
-        made.iter().copied().filter(|id| brings(id) && !self.is_killed(*id, made)).collect()
+        let adds = |id: &WriteId| self.all[*id].op.adds().is_some();
+        made.iter().copied().filter(|id| adds(id) && !self.is_overwritten(*id, made)).collect()
     }
 
     /// Whether one of these writes replaces that one.
-    pub(crate) fn is_killed(&self, id: WriteId, by: &BTreeSet<WriteId>) -> bool {
-        by.iter().any(|killer| self.all[*killer].kills(&self.all[id]))
+    pub(crate) fn is_overwritten(&self, id: WriteId, by: &BTreeSet<WriteId>) -> bool {
+        by.iter().any(|other| self.all[*other].overwrites(&self.all[id]))
     }
 
     /// The writes whose values are visible in the cells.
     pub(crate) fn shown(&self, made: &BTreeSet<WriteId>, cells: &[(Key, Vec<Part>)]) -> BTreeSet<WriteId> {
         let is_shown = |id: &WriteId| {
-            let Write { entry, ask, .. } = &self.all[*id];
+            let Write { entry, op, .. } = &self.all[*id];
             let parts = cells.iter().find(|(key, _)| *key == entry.key).map_or(&[][..], |(_, parts)| parts);
-            ask.brings().is_some_and(|kind| dots(kind, parts).contains(&entry.dot))
+            op.adds().is_some_and(|kind| dots(kind, parts).contains(&entry.dot))
         };
         made.iter().copied().filter(is_shown).collect()
     }
@@ -80,7 +80,7 @@ impl Writes {
         let amounts = of
             .iter()
             .map(|id| &self.all[*id])
-            .filter(|write| write.ask == Ask::Increment && write.entry.key == *key);
+            .filter(|write| write.op == ClientOp::Increment && write.entry.key == *key);
         amounts.map(|write| 10_i128.pow(u32::from(write.entry.dot.replica.node.as_bytes()[0]) - 1)).sum()
     }
 }

@@ -26,40 +26,40 @@
 //! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted commits per
 //! run, and the kinds of operations, are bounded ([`Bounds`]).
 
-pub mod library;
+pub mod cache;
 pub mod mutants;
 pub mod rules;
 pub mod writes;
 
-use library::{Image, ImageId, Library, Step};
+use cache::{Snapshot, SnapshotId, StateCache, Step};
 use rules::Rules;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use writes::{Ask, WriteId};
+use writes::{ClientOp, WriteId};
 
 /// Replicas that received the same entries have equal digests, clocks and reads.
 pub const EQUAL: &str = "the same entries make the same state";
 /// The clock covers a dot if and only if its entry was received and is durable.
 pub const COVERED: &str = "the clock covers what was applied, and nothing else";
 /// No read shows a value that an applied write has replaced or removed.
-pub const GONE: &str = "removed values stay removed";
+pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// Every read shows the values that no applied write has replaced or removed.
-pub const SURVIVES: &str = "values that no remove has seen survive";
+pub const NO_LOST_VALUE: &str = "values that no remove has seen survive";
 /// With all entries, a counter equals the sum of all increments that no reset has seen.
 pub const EXACT: &str = "a counter is exact once all is delivered";
 /// The value shown by a register hasn't been replaced.
 pub const REPLACED: &str = "a write that has seen another replaces it";
 /// No two sent writes have the same dot.
-pub const ONE_DOT: &str = "a dot names one write";
+pub const DOTS_ARE_UNIQUE: &str = "a dot names one write";
 /// Entries of correct replicas are accepted.
-pub const TAKEN: &str = "no correct entry is refused";
+pub const NOTHING_REFUSED: &str = "no correct entry is refused";
 
 /// The number of actions per run.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     /// The client operations.
-    pub asks: &'static [Ask],
+    pub ops: &'static [ClientOp],
     /// Number of writes, including aborted ones.
     pub writes: u8,
     /// Number of restarts.
@@ -75,12 +75,12 @@ pub struct Bounds {
 pub struct Replicas<R> {
     rules: R,
     bounds: Bounds,
-    library: Arc<Library<R>>,
+    cache: Arc<StateCache<R>>,
 }
 
 impl<R: Rules> Clone for Replicas<R> {
     fn clone(&self) -> Self {
-        Replicas { rules: self.rules.clone(), bounds: self.bounds, library: self.library.clone() }
+        Replicas { rules: self.rules.clone(), bounds: self.bounds, cache: self.cache.clone() }
     }
 }
 
@@ -88,7 +88,7 @@ impl<R: Rules> Clone for Replicas<R> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
     /// The replicas, by their numbers in the library.
-    pub replicas: [ImageId; 3],
+    pub replicas: [SnapshotId; 3],
     /// All entries sent.
     pub network: BTreeSet<WriteId>,
     /// Writes so far.
@@ -111,21 +111,21 @@ pub struct Action {
 impl<R: Rules> Replicas<R> {
     /// The model under `rules`, within `bounds`.
     pub fn new(rules: R, bounds: Bounds) -> Self {
-        Replicas { rules: rules.clone(), bounds, library: Arc::new(Library::new(rules)) }
+        Replicas { rules: rules.clone(), bounds, cache: Arc::new(StateCache::new(rules)) }
     }
 
-    fn images(&self, run: &Run) -> [Arc<Image>; 3] {
-        run.replicas.map(|id| self.library.image(id))
+    fn snapshots(&self, run: &Run) -> [Arc<Snapshot>; 3] {
+        run.replicas.map(|id| self.cache.snapshot(id))
     }
 
-    fn every(&self, run: &Run, holds: impl Fn(&Image) -> bool) -> bool {
-        self.images(run).iter().all(|image| holds(image))
+    fn every(&self, run: &Run, holds: impl Fn(&Snapshot) -> bool) -> bool {
+        self.snapshots(run).iter().all(|snapshot| holds(snapshot))
     }
 
     /// Whether a replica's clock covers exactly the entries that it received.
-    fn clock_is_right(&self, run: &Run, image: &Image) -> bool {
-        let exists = run.network.iter().chain(&image.staged);
-        exists.into_iter().all(|id| self.library.covers(image, *id) == image.delivered.contains(id))
+    fn clock_is_right(&self, run: &Run, snapshot: &Snapshot) -> bool {
+        let exists = run.network.iter().chain(&snapshot.staged);
+        exists.into_iter().all(|id| self.cache.covers(snapshot, *id) == snapshot.delivered.contains(id))
     }
 }
 
@@ -134,7 +134,7 @@ impl<R: Rules> Model for Replicas<R> {
     type Action = Action;
 
     fn init_states(&self) -> Vec<Run> {
-        let replicas = [0, 1, 2].map(|at| self.library.blank(at));
+        let replicas = [0, 1, 2].map(|at| self.cache.initial(at));
         vec![Run { replicas, network: BTreeSet::new(), writes: 0, crashes: 0, aborts: 0 }]
     }
 
@@ -142,7 +142,7 @@ impl<R: Rules> Model for Replicas<R> {
         for at in 0..3 {
             let mut push = |step| actions.push(Action { at, step });
             if run.writes < self.bounds.writes {
-                self.bounds.asks.iter().for_each(|ask| push(Step::Local(*ask)));
+                self.bounds.ops.iter().for_each(|op| push(Step::Local(*op)));
             }
             run.network.iter().for_each(|id| push(Step::Remote(*id)));
             if !self.bounds.is_atomic {
@@ -159,56 +159,61 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn next_state(&self, before: &Run, Action { at, step }: Action) -> Option<Run> {
         let mut run = before.clone();
-        let mut after = self.library.step(run.replicas[at], step)?;
+        let mut after = self.cache.step(run.replicas[at], step)?;
         match step {
             Step::Local(_) => run.writes += 1,
             Step::Crash { .. } => run.crashes += 1,
             Step::Abort => run.aborts += 1,
             Step::Recover(_) | Step::Remote(_) | Step::Commit => {}
         }
-        if self.rules.sends_what_is_staged() {
-            run.network.extend(&self.library.image(after).staged);
+        if self.rules.sends_staged_entries() {
+            run.network.extend(&self.cache.snapshot(after).staged);
         }
         if self.bounds.is_atomic && matches!(step, Step::Local(_) | Step::Remote(_)) {
-            after = self.library.step(after, Step::Commit)?;
+            after = self.cache.step(after, Step::Commit)?;
         }
         run.replicas[at] = after;
-        run.network.extend(&self.library.image(after).delivered);
+        run.network.extend(&self.cache.snapshot(after).delivered);
         (run != *before).then_some(run)
     }
 
     fn format_action(&self, Action { at, step }: &Action) -> String {
         match step {
-            Step::Recover(id) => format!("replica {at} recovers {}", self.library.describe(*id)),
-            Step::Remote(id) => format!("replica {at} receives {}", self.library.describe(*id)),
-            Step::Local(ask) => format!("replica {at} writes {ask:?}"),
+            Step::Recover(id) => format!("replica {at} recovers {}", self.cache.describe(*id)),
+            Step::Remote(id) => format!("replica {at} receives {}", self.cache.describe(*id)),
+            Step::Local(op) => format!("replica {at} writes {op:?}"),
             Step::Commit | Step::Abort | Step::Crash { .. } => format!("replica {at}: {step:?}"),
         }
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(EQUAL, |model, run: &Run| model.every(run, |image| !image.differs)),
+            Property::always(EQUAL, |model, run: &Run| model.every(run, |snapshot| !snapshot.differs)),
             Property::always(COVERED, |model, run: &Run| {
-                model.every(run, |image| model.clock_is_right(run, image))
+                model.every(run, |snapshot| model.clock_is_right(run, snapshot))
             }),
-            Property::always(GONE, |model, run: &Run| model.every(run, |image| !image.verdict.shows_dead)),
-            Property::always(SURVIVES, |model, run: &Run| {
-                model.every(run, |image| !image.verdict.hides_live)
+            Property::always(NO_RESURRECTION, |model, run: &Run| {
+                model.every(run, |snapshot| !snapshot.verdict.shows_dead)
+            }),
+            Property::always(NO_LOST_VALUE, |model, run: &Run| {
+                model.every(run, |snapshot| !snapshot.verdict.hides_live)
             }),
             Property::always(EXACT, |model, run: &Run| {
-                model.every(run, |image| image.verdict.is_exact || image.delivered != run.network)
+                model.every(run, |snapshot| snapshot.verdict.is_exact || snapshot.delivered != run.network)
             }),
             Property::always(REPLACED, |model, run: &Run| {
-                model.every(run, |image| image.verdict.winner_is_live)
+                model.every(run, |snapshot| snapshot.verdict.winner_is_live)
             }),
-            Property::always(ONE_DOT, |model, run: &Run| {
-                let dots: BTreeSet<_> = run.network.iter().map(|id| model.library.dot(*id)).collect();
+            Property::always(DOTS_ARE_UNIQUE, |model, run: &Run| {
+                let dots: BTreeSet<_> = run.network.iter().map(|id| model.cache.dot(*id)).collect();
                 dots.len() == run.network.len()
             }),
-            Property::always(TAKEN, |model, run: &Run| model.every(run, |image| !image.has_refused)),
+            Property::always(NOTHING_REFUSED, |model, run: &Run| {
+                model.every(run, |snapshot| !snapshot.has_refused)
+            }),
             Property::sometimes("all have all", |model, run: &Run| {
-                run.writes == model.bounds.writes && model.every(run, |image| image.delivered == run.network)
+                run.writes == model.bounds.writes
+                    && model.every(run, |snapshot| snapshot.delivered == run.network)
             }),
         ]
     }

@@ -37,9 +37,9 @@ impl Rules for RemovedIsCovered {
 
 /// Removed dots that haven't arrived aren't remembered.
 #[derive(Debug, Clone, Copy)]
-pub struct NothingIsDoomed;
+pub struct ForgetsPendingRemovals;
 
-impl Rules for NothingIsDoomed {
+impl Rules for ForgetsPendingRemovals {
     fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         let removed: Dots = entry.removed.iter().filter(|dot| replica.clock().covers(*dot)).collect();
         Some(Entry { removed, ..entry.clone() })
@@ -58,9 +58,9 @@ impl Rules for RemovalsAreIgnored {
 
 /// A remove affects everything present on arrival, not only what it had seen.
 #[derive(Debug, Clone, Copy)]
-pub struct RemoveTakesWhatItFinds;
+pub struct RemovesUnseenValues;
 
-impl Rules for RemoveTakesWhatItFinds {
+impl Rules for RemovesUnseenValues {
     fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         let mut entry = entry.clone();
         if entry.only_removes() {
@@ -75,7 +75,7 @@ impl Rules for RemoveTakesWhatItFinds {
 pub struct StagedIsSent;
 
 impl Rules for StagedIsSent {
-    fn sends_what_is_staged(&self) -> bool {
+    fn sends_staged_entries(&self) -> bool {
         true
     }
 }
@@ -117,9 +117,9 @@ impl Rules for DuplicatesCount {
 
 /// The highest timestamp wins, regardless of causality.
 #[derive(Debug, Clone, Copy)]
-pub struct ClockTimeDecides;
+pub struct TimestampWins;
 
-impl Rules for ClockTimeDecides {
+impl Rules for TimestampWins {
     fn read(&self, replica: &Replica, _: &Key, _: &[Arc<Entry>]) -> Option<Read> {
         let newest = log(replica).max_by_key(|entry| (entry.hlc, entry.dot))?;
         let Effect::Set { value } = &newest.effect else { return None };

@@ -22,7 +22,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// Whether entries are sent before they are durable.
-    fn sends_what_is_staged(&self) -> bool {
+    fn sends_staged_entries(&self) -> bool {
         false
     }
 
@@ -34,6 +34,6 @@ pub trait Rules: Clone + Send + Sync + 'static {
 
 /// The daemon's rules.
 #[derive(Debug, Clone, Copy)]
-pub struct Sound;
+pub struct Correct;
 
-impl Rules for Sound {}
+impl Rules for Correct {}

@@ -13,7 +13,7 @@ pub type WriteId = usize;
 
 /// A client operation. There is one key; value and amount depend on the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Ask {
+pub enum ClientOp {
     /// Writes a value to the register.
     Set,
     /// Adds to the counter.
@@ -26,34 +26,34 @@ pub enum Ask {
     Delete(Kind),
 }
 
-impl Ask {
+impl ClientOp {
     /// The operation for replica `at`.
-    pub(crate) fn op(self, key: Key, at: usize) -> Op {
+    pub(crate) fn to_op(self, key: Key, at: usize) -> Op {
         match self {
-            Ask::Set => Op::Set { key, value: value(&at.to_string()) },
-            Ask::Increment => Op::Increment { key, by: 10_i64.pow(at as u32) },
-            Ask::Add => Op::Add { key, element: value("element") },
-            Ask::Remove => Op::Remove { key, element: value("element") },
-            Ask::Delete(kind) => Op::Delete { key, kind: Some(kind) },
+            ClientOp::Set => Op::Set { key, value: value(&at.to_string()) },
+            ClientOp::Increment => Op::Increment { key, by: 10_i64.pow(at as u32) },
+            ClientOp::Add => Op::Add { key, element: value("element") },
+            ClientOp::Remove => Op::Remove { key, element: value("element") },
+            ClientOp::Delete(kind) => Op::Delete { key, kind: Some(kind) },
         }
     }
 
-    pub(crate) fn brings(self) -> Option<Kind> {
+    pub(crate) fn adds(self) -> Option<Kind> {
         match self {
-            Ask::Set => Some(Kind::Register),
-            Ask::Increment => Some(Kind::Counter),
-            Ask::Add => Some(Kind::Set),
-            Ask::Remove | Ask::Delete(_) => None,
+            ClientOp::Set => Some(Kind::Register),
+            ClientOp::Increment => Some(Kind::Counter),
+            ClientOp::Add => Some(Kind::Set),
+            ClientOp::Remove | ClientOp::Delete(_) => None,
         }
     }
 
     /// The kind of values that it replaces; increments replace nothing.
     pub(crate) fn replaces(self) -> Option<Kind> {
         match self {
-            Ask::Set => Some(Kind::Register),
-            Ask::Increment => None,
-            Ask::Add | Ask::Remove => Some(Kind::Set),
-            Ask::Delete(kind) => Some(kind),
+            ClientOp::Set => Some(Kind::Register),
+            ClientOp::Increment => None,
+            ClientOp::Add | ClientOp::Remove => Some(Kind::Set),
+            ClientOp::Delete(kind) => Some(kind),
         }
     }
 }
@@ -68,11 +68,11 @@ pub struct Write {
     /// Its log entry, as the replica made it.
     pub entry: Arc<Entry>,
     /// The operation.
-    pub ask: Ask,
+    pub op: ClientOp,
     /// The replica that wrote.
     pub at: usize,
     /// The writes that it replaces.
-    pub kills: BTreeSet<WriteId>,
+    pub overwrites: BTreeSet<WriteId>,
     /// Earlier increments of the same writer that this entry includes.
     pub includes: BTreeSet<WriteId>,
 }
@@ -102,36 +102,35 @@ impl Writes {
 
     /// The writes whose values a reader with these entries must see.
     pub(crate) fn live(&self, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
-        let killed: BTreeSet<WriteId> =
-            seen.iter().flat_map(|id| self.all[*id].kills.iter().copied()).collect();
-        seen.difference(&killed).copied().filter(|id| self.all[*id].ask.brings().is_some()).collect()
+        let overwritten: BTreeSet<WriteId> =
+            seen.iter().flat_map(|id| self.all[*id].overwrites.iter().copied()).collect();
+        seen.difference(&overwritten).copied().filter(|id| self.all[*id].op.adds().is_some()).collect()
     }
 
     /// The writes that an operation replaces if its writer has seen these.
-    pub(crate) fn kills(&self, ask: Ask, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
+    pub(crate) fn overwrites(&self, op: ClientOp, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
         let mut live = self.live(seen);
-        live.retain(|id| ask.replaces().is_some() && self.all[*id].ask.brings() == ask.replaces());
+        live.retain(|id| op.replaces().is_some() && self.all[*id].op.adds() == op.replaces());
         live.iter().flat_map(|id| self.all[*id].includes.iter().copied().chain([*id])).collect()
     }
 
     /// The earlier increments that an increment includes.
-    pub(crate) fn includes(&self, ask: Ask, at: usize, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
+    pub(crate) fn includes(&self, op: ClientOp, at: usize, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
         let mut live = self.live(seen);
-        let is_own = |write: &Write| write.ask == Ask::Increment && write.at == at;
-        live.retain(|id| ask == Ask::Increment && is_own(&self.all[*id]));
+        let is_own = |write: &Write| write.op == ClientOp::Increment && write.at == at;
+        live.retain(|id| op == ClientOp::Increment && is_own(&self.all[*id]));
         live
     }
 
     /// Compares a read with the definition.
-    pub(crate) fn judge(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> Verdict {
+    pub(crate) fn compare_with_spec(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> Verdict {
         let live = self.live(seen);
         let dots_of = |kind| -> BTreeSet<Dot> {
-            let of_kind =
-                live.iter().map(|id| &self.all[*id]).filter(|write| write.ask.brings() == Some(kind));
+            let of_kind = live.iter().map(|id| &self.all[*id]).filter(|write| write.op.adds() == Some(kind));
             of_kind.map(|write| write.entry.dot).collect()
         };
         let (values, elements) = (dots_of(Kind::Register), dots_of(Kind::Set));
-        let amounts = live.iter().map(|id| &self.all[*id]).filter(|write| write.ask == Ask::Increment);
+        let amounts = live.iter().map(|id| &self.all[*id]).filter(|write| write.op == ClientOp::Increment);
         let total: i128 = amounts.map(|write| 10_i128.pow(write.at as u32)).sum();
         let mut verdict =
             Verdict { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };

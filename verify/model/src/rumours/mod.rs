@@ -33,7 +33,7 @@ pub mod mutants;
 pub mod rules;
 pub mod state;
 
-use crate::papers::Papers;
+use crate::signatures::SignatureOracle;
 use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::rumour::{ClaimDecision, RecordDecision, SelfDecision};
 use chinwag_membership::{State, Version};
@@ -43,17 +43,17 @@ use stateright::{Model, Property};
 use std::sync::Arc;
 
 /// Beliefs about the subject never decrease.
-pub const RISE: &str = "beliefs never decrease";
+pub const MONOTONIC: &str = "beliefs never decrease";
 /// When no delivery changes anything any more, both observers have the same belief.
 pub const AGREE: &str = "after all deliveries, all agree";
 /// When no delivery changes anything any more, a running subject is alive for both.
-pub const CLEARED: &str = "a running member ends up alive everywhere";
+pub const RUNNING_ENDS_ALIVE: &str = "a running member ends up alive everywhere";
 /// No observer believes in an incarnation or a generation that the subject hasn't signed.
-pub const OWN_WORD: &str = "only the subject raises its incarnation";
+pub const ONLY_SUBJECT_INCREMENTS: &str = "only the subject raises its incarnation";
 /// A member that was down or stopped becomes present again only with a later incarnation or generation.
 pub const STAY_DEAD: &str = "a dead member returns only with a later incarnation";
 /// The incarnation increases by one per change of the record, and by one per accused incarnation of this process life.
-pub const NOT_DRIVEN: &str = "false accusations do not inflate incarnations";
+pub const INCARNATION_BOUNDED: &str = "false accusations do not inflate incarnations";
 
 /// The number of actions per run.
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +71,7 @@ pub struct Bounds {
 pub struct Overlay<R> {
     rules: R,
     bounds: Bounds,
-    papers: Arc<Papers>,
+    signatures: Arc<SignatureOracle>,
 }
 
 /// One step.
@@ -84,7 +84,7 @@ pub enum Action {
     /// An observer clears the subject without a record. No correct rule allows it.
     Vouch(usize),
     /// The subject receives a claim about itself.
-    Hear(Version),
+    ReceiveClaim(Version),
     /// The subject refutes the last accusation.
     Refute,
     /// The subject changes its record: a new address.
@@ -105,16 +105,16 @@ pub(crate) fn version(generation: u64, incarnation: u64, state: State) -> Versio
 impl<R: Rules> Overlay<R> {
     /// The model under `rules`, within `bounds`.
     pub fn new(rules: R, bounds: Bounds) -> Self {
-        Overlay { rules, bounds, papers: Arc::new(Papers::new()) }
+        Overlay { rules, bounds, signatures: Arc::new(SignatureOracle::new()) }
     }
 
     fn deliver(&self, observer: &mut Observer, message: Message) {
         match message {
             Message::Record { version, signer } => {
-                let is_genuine = self.papers.are_accepted(version, signer);
+                let has_valid_signature = self.signatures.accepts(version, signer);
                 match self.rules.on_record(observer.known, version) {
                     RecordDecision::Stale | RecordDecision::TooFarAhead => {}
-                    _ if !self.rules.accepts(is_genuine) => {}
+                    _ if !self.rules.accepts(has_valid_signature) => {}
                     RecordDecision::Accept => observer.believe(Some(version)),
                 }
             }
@@ -126,37 +126,37 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    fn hear(&self, subject: &mut Subject, heard: Version) {
-        match self.rules.on_self(subject.own, heard) {
+    fn receive_claim(&self, subject: &mut Subject, received: Version) {
+        match self.rules.on_self(subject.own, received) {
             SelfDecision::Ignore | SelfDecision::NewerGeneration | SelfDecision::UnknownIncarnation => {}
-            SelfDecision::Refute => subject.accused = Some(heard.incarnation),
+            SelfDecision::Refute => subject.accused = Some(received.incarnation),
         }
     }
 
     fn refute(&self, run: &mut Run) {
         let Some(accused) = run.subject.accused.take() else { return };
         if let Some(incarnation) = self.rules.refutation(run.subject.own, accused) {
-            run.say(Version { incarnation, ..run.subject.own });
+            run.publish(Version { incarnation, ..run.subject.own });
         }
     }
 
     /// Whether no possible delivery changes anything any more.
-    fn is_quiet(&self, run: &Run) -> bool {
-        let is_old_news = |message: &Message| {
+    fn is_quiescent(&self, run: &Run) -> bool {
+        let changes_nothing = |message: &Message| {
             run.observers.iter().all(|observer| {
                 let mut after = observer.clone();
                 self.deliver(&mut after, *message);
                 after == *observer
             })
         };
-        let is_answered = |heard: Version| {
+        let is_answered = |received: Version| {
             let mut after = run.clone();
-            self.hear(&mut after.subject, heard);
+            self.receive_claim(&mut after.subject, received);
             self.refute(&mut after);
             after == *run
         };
         run.subject.accused.is_none()
-            && run.network.iter().all(is_old_news)
+            && run.network.iter().all(changes_nothing)
             && (!run.subject.is_running || run.claims().all(is_answered))
     }
 }
@@ -180,7 +180,7 @@ impl<R: Rules> Model for Overlay<R> {
             }
         }
         if run.subject.is_running {
-            actions.extend(run.claims().map(Action::Hear));
+            actions.extend(run.claims().map(Action::ReceiveClaim));
             actions.push(Action::Refute);
             actions.push(Action::Crash);
             if run.subject.own.state == State::Alive {
@@ -216,14 +216,14 @@ impl<R: Rules> Model for Overlay<R> {
                 let cleared = Version { incarnation: known.incarnation.next(), state: State::Alive, ..known };
                 run.observers[at].believe(Some(cleared));
             }
-            Action::Hear(heard) => self.hear(&mut run.subject, heard),
+            Action::ReceiveClaim(received) => self.receive_claim(&mut run.subject, received),
             Action::Refute => self.refute(&mut run),
             Action::Change => {
                 run.changes += 1;
-                run.say(Version { incarnation: own.incarnation.next(), ..own });
+                run.publish(Version { incarnation: own.incarnation.next(), ..own });
             }
             Action::Stop => {
-                run.say(Version { incarnation: own.incarnation.next(), state: State::Stopped, ..own });
+                run.publish(Version { incarnation: own.incarnation.next(), state: State::Stopped, ..own });
             }
             Action::Crash => {
                 run.subject.is_running = false;
@@ -234,7 +234,7 @@ impl<R: Rules> Model for Overlay<R> {
                 run.changes = 0;
                 run.subject.is_running = true;
                 let generation = self.rules.next_generation(own.generation);
-                run.say(Version { generation, incarnation: Incarnation::new(1), state: State::Alive });
+                run.publish(Version { generation, incarnation: Incarnation::new(1), state: State::Alive });
             }
         }
         run.observers.sort();
@@ -252,7 +252,7 @@ impl<R: Rules> Model for Overlay<R> {
             }
             Action::Accuse(at, state) => format!("observer {at} finds it {state}"),
             Action::Vouch(at) => format!("observer {at} clears it"),
-            Action::Hear(v) => format!("the subject hears the claim `{}`", version(v)),
+            Action::ReceiveClaim(v) => format!("the subject hears the claim `{}`", version(v)),
             Action::Refute => "the subject refutes".to_owned(),
             Action::Change => "the subject changes its record".to_owned(),
             Action::Stop => "the subject says goodbye".to_owned(),
@@ -263,41 +263,43 @@ impl<R: Rules> Model for Overlay<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(RISE, |_, run: &Run| {
+            Property::always(MONOTONIC, |_, run: &Run| {
                 run.observers.iter().all(|observer| observer.known >= observer.peak)
             }),
-            Property::always(OWN_WORD, |_, run: &Run| {
-                let signed = state::life(run.subject.own);
-                run.observers.iter().filter_map(|o| o.known).all(|v| state::life(v) <= signed)
+            Property::always(ONLY_SUBJECT_INCREMENTS, |_, run: &Run| {
+                let signed = state::epoch(run.subject.own);
+                run.observers.iter().filter_map(|o| o.known).all(|v| state::epoch(v) <= signed)
             }),
             Property::always(STAY_DEAD, |_, run: &Run| {
-                run.observers.iter().all(|observer| observer.is_present_after(observer.gone))
+                run.observers.iter().all(|observer| observer.is_present_after(observer.last_absent))
             }),
-            Property::always(NOT_DRIVEN, |_, run: &Run| {
+            Property::always(INCARNATION_BOUNDED, |_, run: &Run| {
                 let own = run.subject.own;
-                let farewell = u64::from(own.state == State::Stopped);
+                let stop_record = u64::from(own.state == State::Stopped);
                 let refuted = run.accused_incarnations(own.generation);
-                own.incarnation.get() <= 1 + u64::from(run.changes) + farewell + refuted
+                own.incarnation.get() <= 1 + u64::from(run.changes) + stop_record + refuted
             }),
             Property::always(AGREE, |model, run: &Run| {
                 let [one, other] = &run.observers;
-                one.known == other.known || !model.is_quiet(run)
+                one.known == other.known || !model.is_quiescent(run)
             }),
-            Property::always(CLEARED, |model, run: &Run| {
+            Property::always(RUNNING_ENDS_ALIVE, |model, run: &Run| {
                 let Subject { is_running, own, .. } = run.subject;
                 let is_due = is_running && own.state == State::Alive;
                 !is_due
                     || run.observers.iter().all(|observer| observer.known == Some(own))
-                    || !model.is_quiet(run)
+                    || !model.is_quiescent(run)
             }),
             Property::sometimes("one refutes and all believe it", |model, run: &Run| {
                 let own = run.subject.own;
                 own.incarnation.get() > 2
                     && run.observers.iter().all(|observer| observer.known == Some(own))
-                    && model.is_quiet(run)
+                    && model.is_quiescent(run)
             }),
             Property::sometimes("one returns from the dead", |_, run: &Run| {
-                run.observers.iter().any(|o| o.gone.is_some() && o.is_present_after(o.gone) && o.is_here())
+                run.observers
+                    .iter()
+                    .any(|o| o.last_absent.is_some() && o.is_present_after(o.last_absent) && o.sees_present())
             }),
         ]
     }

@@ -10,12 +10,12 @@ use chinwag_membership::{State, Version};
 pub struct AliveOverridesSuspect;
 
 impl Rules for AliveOverridesSuspect {
-    fn on_record(&self, known: Option<Version>, heard: Version) -> RecordDecision {
+    fn on_record(&self, known: Option<Version>, received: Version) -> RecordDecision {
         match known {
-            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
+            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&received) => {
                 RecordDecision::Accept
             }
-            _ => rumour::on_record(known, heard),
+            _ => rumour::on_record(known, received),
         }
     }
 }
@@ -52,11 +52,11 @@ impl Rules for SameIncarnationRefutes {
 
 /// A claim is accepted for an incarnation above the known one.
 #[derive(Debug, Clone, Copy)]
-pub struct ClaimsSkipAhead;
+pub struct AcceptsFutureClaims;
 
-impl Rules for ClaimsSkipAhead {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
-        match (known, rumour::on_claim(known, heard)) {
+impl Rules for AcceptsFutureClaims {
+    fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
+        match (known, rumour::on_claim(known, received)) {
             (Some(_), ClaimDecision::RequestRecord) => ClaimDecision::Accept,
             (_, decided) => decided,
         }
@@ -65,13 +65,13 @@ impl Rules for ClaimsSkipAhead {
 
 /// A claim is accepted for an incarnation below the known one.
 #[derive(Debug, Clone, Copy)]
-pub struct OldClaimsCount;
+pub struct AcceptsOldClaims;
 
-impl Rules for OldClaimsCount {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
+impl Rules for AcceptsOldClaims {
+    fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
         match known {
-            Some(version) if heard.incarnation < version.incarnation => ClaimDecision::Accept,
-            _ => rumour::on_claim(known, heard),
+            Some(version) if received.incarnation < version.incarnation => ClaimDecision::Accept,
+            _ => rumour::on_claim(known, received),
         }
     }
 }
@@ -81,12 +81,12 @@ impl Rules for OldClaimsCount {
 pub struct FirstAccusationStays;
 
 impl Rules for FirstAccusationStays {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
+    fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
         match known {
-            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&heard) => {
+            Some(version) if version.state == State::Suspect && version.is_same_incarnation(&received) => {
                 ClaimDecision::Ignore
             }
-            _ => rumour::on_claim(known, heard),
+            _ => rumour::on_claim(known, received),
         }
     }
 }
@@ -96,23 +96,23 @@ impl Rules for FirstAccusationStays {
 pub struct SuspectOverridesStopped;
 
 impl Rules for SuspectOverridesStopped {
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
+    fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
         match known {
-            Some(version) if version.state == State::Stopped && version.is_same_incarnation(&heard) => {
+            Some(version) if version.state == State::Stopped && version.is_same_incarnation(&received) => {
                 ClaimDecision::Accept
             }
-            _ => rumour::on_claim(known, heard),
+            _ => rumour::on_claim(known, received),
         }
     }
 }
 
 /// An accusation of an incarnation that never existed is refuted with the next one.
 #[derive(Debug, Clone, Copy)]
-pub struct LiarsAreFollowed;
+pub struct RefutesFutureIncarnations;
 
-impl Rules for LiarsAreFollowed {
-    fn on_self(&self, own: Version, heard: Version) -> SelfDecision {
-        match rumour::on_self(own, heard) {
+impl Rules for RefutesFutureIncarnations {
+    fn on_self(&self, own: Version, received: Version) -> SelfDecision {
+        match rumour::on_self(own, received) {
             SelfDecision::UnknownIncarnation => SelfDecision::Refute,
             decided => decided,
         }

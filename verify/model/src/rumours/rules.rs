@@ -7,23 +7,23 @@ use chinwag_membership::rumour::{self, ClaimDecision, RecordDecision, SelfDecisi
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
     /// Decides on a record.
-    fn on_record(&self, known: Option<Version>, heard: Version) -> RecordDecision {
-        rumour::on_record(known, heard)
+    fn on_record(&self, known: Option<Version>, received: Version) -> RecordDecision {
+        rumour::on_record(known, received)
     }
 
     /// Whether a record is accepted, given whether its signature is valid.
-    fn accepts(&self, is_genuine: bool) -> bool {
-        is_genuine
+    fn accepts(&self, has_valid_signature: bool) -> bool {
+        has_valid_signature
     }
 
     /// Decides on a claim.
-    fn on_claim(&self, known: Option<Version>, heard: Version) -> ClaimDecision {
-        rumour::on_claim(known, heard)
+    fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
+        rumour::on_claim(known, received)
     }
 
     /// Decides on a belief about the member itself.
-    fn on_self(&self, own: Version, heard: Version) -> SelfDecision {
-        rumour::on_self(own, heard)
+    fn on_self(&self, own: Version, received: Version) -> SelfDecision {
+        rumour::on_self(own, received)
     }
 
     /// The incarnation that refutes an accusation.
@@ -44,6 +44,6 @@ pub trait Rules: Clone + Send + Sync + 'static {
 
 /// The daemon's rules.
 #[derive(Debug, Clone, Copy)]
-pub struct Sound;
+pub struct Correct;
 
-impl Rules for Sound {}
+impl Rules for Correct {}

@@ -1,7 +1,7 @@
 //! The state of the model: the members, the network, and the history needed by the properties.
 
 use super::version;
-use crate::papers::Signer;
+use crate::signatures::Signer;
 use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::{State, Version};
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ pub struct Observer {
     /// The highest belief that it has had.
     pub peak: Option<Version>,
     /// The highest belief in which the subject was down or stopped.
-    pub gone: Option<Version>,
+    pub last_absent: Option<Version>,
 }
 
 /// The state of a run.
@@ -60,7 +60,7 @@ pub struct Run {
 }
 
 /// Generation and incarnation.
-pub(crate) fn life(version: Version) -> (Generation, Incarnation) {
+pub(crate) fn epoch(version: Version) -> (Generation, Incarnation) {
     (version.generation, version.incarnation)
 }
 
@@ -70,18 +70,18 @@ impl Observer {
         self.known = known;
         self.peak = self.peak.max(known);
         if let Some(version) = known.filter(|version| !version.state.is_online()) {
-            self.gone = self.gone.max(Some(version));
+            self.last_absent = self.last_absent.max(Some(version));
         }
     }
 
     /// Whether it considers the subject present.
-    pub(crate) fn is_here(&self) -> bool {
+    pub(crate) fn sees_present(&self) -> bool {
         matches!(self.known, Some(version) if version.state.is_online())
     }
 
     /// Whether the subject is absent, or present at a later incarnation or generation than `before`.
     pub(crate) fn is_present_after(&self, before: Option<Version>) -> bool {
-        !self.is_here() || self.known.map(life) > before.map(life)
+        !self.sees_present() || self.known.map(epoch) > before.map(epoch)
     }
 }
 
@@ -89,8 +89,8 @@ impl Run {
     /// The initial state: the subject has just started, no observer knows it, and forged messages exist.
     pub(crate) fn new() -> Self {
         let own = version(1, 1, State::Alive);
-        let unaware = Observer { known: None, peak: None, gone: None };
-        let forged = |version| Message::Record { version, signer: Signer::Liar };
+        let unaware = Observer { known: None, peak: None, last_absent: None };
+        let forged = |version| Message::Record { version, signer: Signer::Forger };
         let network = [
             Message::Record { version: own, signer: Signer::Subject },
             forged(version(1, 2, State::Alive)),
@@ -108,7 +108,7 @@ impl Run {
     }
 
     /// The subject signs and sends a new record.
-    pub(crate) fn say(&mut self, own: Version) {
+    pub(crate) fn publish(&mut self, own: Version) {
         self.subject.own = own;
         self.network.insert(Message::Record { version: own, signer: Signer::Subject });
     }
@@ -123,7 +123,7 @@ impl Run {
 
     /// Number of accused incarnations in a generation.
     pub(crate) fn accused_incarnations(&self, generation: Generation) -> u64 {
-        let of_life = self.claims().filter(|claim| claim.generation == generation);
-        of_life.map(|claim| claim.incarnation).collect::<BTreeSet<_>>().len() as u64
+        let of_generation = self.claims().filter(|claim| claim.generation == generation);
+        of_generation.map(|claim| claim.incarnation).collect::<BTreeSet<_>>().len() as u64
     }
 }

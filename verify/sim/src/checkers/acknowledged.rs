@@ -28,13 +28,13 @@ pub struct Acknowledged {
     reads: LastReads,
     compared: u64,
     replaced: u64,
-    excused: u64,
+    exempted: u64,
 }
 
 impl Default for Acknowledged {
     fn default() -> Self {
         let (registers, reads) = (Registers::new(), LastReads::of_namespace("reg"));
-        Acknowledged { registers, reads, compared: 0, replaced: 0, excused: 0 }
+        Acknowledged { registers, reads, compared: 0, replaced: 0, exempted: 0 }
     }
 }
 
@@ -43,69 +43,69 @@ impl Checker for Acknowledged {
         "acknowledged"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         self.registers.observe(observation);
         self.reads.observe(observation);
         if matches!(observation.fact, Fact::Ended) {
-            self.conclude(wrong);
+            self.check_final_reads(violations);
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("register writes compared", self.compared),
             ("register writes replaced", self.replaced),
-            ("register writes excused", self.excused),
+            ("register writes excused", self.exempted),
         ]
     }
 }
 
 impl Acknowledged {
-    fn conclude(&mut self, wrong: &mut Vec<String>) {
+    fn check_final_reads(&mut self, violations: &mut Vec<String>) {
         let reads = std::mem::take(&mut self.reads);
         for (key, groups) in reads.iter() {
             for (read, hosts) in groups {
-                self.judge(key, read, &hosts, wrong);
+                self.check_read(key, read, &hosts, violations);
             }
         }
         self.reads = reads;
     }
 
-    fn judge(&mut self, key: &Key, read: Option<&Read>, hosts: &[Host], wrong: &mut Vec<String>) {
+    fn check_read(&mut self, key: &Key, read: Option<&Read>, hosts: &[Host], violations: &mut Vec<String>) {
         let shown: Vec<&Value> = match read {
             None => Vec::new(),
             Some(Read::Register { siblings, .. }) => siblings.iter().map(|it| &it.value).collect(),
             Some(other) => {
-                return wrong.push(format!("{key} is no register at {}, but {other:?}", names(hosts)));
+                return violations.push(format!("{key} is no register at {}, but {other:?}", names(hosts)));
             }
         };
         let distinct: BTreeSet<&Value> = shown.iter().copied().collect();
         if distinct.len() < shown.len() {
-            wrong.push(format!("{key} shows a value twice at {}: {shown:?}", names(hosts)));
+            violations.push(format!("{key} shows a value twice at {}: {shown:?}", names(hosts)));
         }
         for &value in &distinct {
             if self.registers.certainty(key, value) == Certainty::Not {
                 let what = "which was never requested, or was refused";
-                wrong.push(format!("{key} is {value:?} at {}, {what}", names(hosts)));
+                violations.push(format!("{key} is {value:?} at {}, {what}", names(hosts)));
             } else if self.registers.replaced(key, value) == Certainty::Sure {
-                wrong.push(format!("{key} is {value:?} at {}, although it was replaced", names(hosts)));
+                violations.push(format!("{key} is {value:?} at {}, although it was replaced", names(hosts)));
             }
         }
-        self.judge_missing(key, &distinct, hosts, wrong);
+        self.check_missing(key, &distinct, hosts, violations);
     }
 
-    fn judge_missing(
+    fn check_missing(
         &mut self,
         key: &Key,
         shown: &BTreeSet<&Value>,
         hosts: &[Host],
-        wrong: &mut Vec<String>,
+        violations: &mut Vec<String>,
     ) {
-        let unseen = self.registers.unseen(key);
-        let (mut compared, mut replaced, mut excused) = (0, 0, 0);
+        let unobserved = self.registers.unobserved(key);
+        let (mut compared, mut replaced, mut exempted) = (0, 0, 0);
         for value in self.registers.values(key) {
             if self.registers.certainty(key, value) < Certainty::Sure {
-                excused += 1;
+                exempted += 1;
                 continue;
             }
             compared += 1;
@@ -114,16 +114,16 @@ impl Acknowledged {
             }
             if self.registers.replaced(key, value) > Certainty::Not {
                 replaced += 1;
-            } else if self.registers.may_have_replaced(&unseen, value, shown) {
-                excused += 1;
+            } else if self.registers.may_have_replaced(&unobserved, value, shown) {
+                exempted += 1;
             } else {
-                wrong.push(format!("{key} has lost the acknowledged {value:?} at {}", names(hosts)));
+                violations.push(format!("{key} has lost the acknowledged {value:?} at {}", names(hosts)));
             }
         }
         let hosts = hosts.len() as u64;
         self.compared += compared * hosts;
         self.replaced += replaced * hosts;
-        self.excused += excused * hosts;
+        self.exempted += exempted * hosts;
     }
 }
 
@@ -134,19 +134,19 @@ mod tests {
 
     const NONE: [String; 0] = [];
 
-    fn wrong(history: Vec<Fact>, at_last: &[&str]) -> Vec<String> {
+    fn violations(history: Vec<Fact>, final_read: &[&str]) -> Vec<String> {
         let mut history = history;
         history.insert(0, started(0));
-        history.extend([shown(0, "reg/a", register(at_last)), Fact::Ended]);
+        history.extend([shown(0, "reg/a", register(final_read)), Fact::Ended]);
         let mut checker = Acknowledged::default();
-        judge_untimed(&mut checker, history)
+        run_checker_untimed(&mut checker, history)
     }
 
     /// A write at a host, applied by its origin, with the values that it replaced.
     fn write(request: u64, host: u32, v: &str, was: &[&str]) -> Vec<Fact> {
         vec![
             asked(request, host, [set("reg/a", v)]),
-            applied(host, "reg/a", was_set(v, was), true),
+            applied(host, "reg/a", set_change(v, was), true),
             written(request),
         ]
     }
@@ -157,96 +157,96 @@ mod tests {
     }
 
     #[test]
-    fn the_maximal_writes_are_shown() {
-        assert_eq!(wrong(three(), &["b", "c"]), NONE);
+    fn showing_the_maximal_writes_passes() {
+        assert_eq!(violations(three(), &["b", "c"]), NONE);
         let mut checker = Acknowledged::default();
         let history =
             [vec![started(0)], three(), vec![shown(0, "reg/a", register(&["c", "b"])), Fact::Ended]];
-        assert_eq!(judge_untimed(&mut checker, history.concat()), NONE);
-        assert_eq!(looked_at(&checker, "register writes compared"), 3);
-        assert_eq!(looked_at(&checker, "register writes replaced"), 1);
+        assert_eq!(run_checker_untimed(&mut checker, history.concat()), NONE);
+        assert_eq!(coverage(&checker, "register writes compared"), 3);
+        assert_eq!(coverage(&checker, "register writes replaced"), 1);
     }
 
     #[test]
-    fn an_acknowledged_write_is_missing() {
-        assert_eq!(wrong(three(), &["b"]).len(), 1);
-        assert_eq!(wrong(three(), &[]).len(), 2);
+    fn a_missing_acknowledged_write_is_a_violation() {
+        assert_eq!(violations(three(), &["b"]).len(), 1);
+        assert_eq!(violations(three(), &[]).len(), 2);
     }
 
     #[test]
-    fn a_host_that_replaces_what_the_origin_had_not_seen_does_not_excuse_itself() {
-        let elsewhere = vec![applied(0, "reg/a", was_set("c", &["b"]), false)];
-        assert_eq!(wrong([three(), elsewhere].concat(), &["c"]).len(), 1);
+    fn only_the_origin_decides_which_values_a_write_replaced() {
+        let elsewhere = vec![applied(0, "reg/a", set_change("c", &["b"]), false)];
+        assert_eq!(violations([three(), elsewhere].concat(), &["c"]).len(), 1);
     }
 
     #[test]
-    fn what_was_replaced_or_deleted_is_shown() {
-        assert_eq!(wrong(three(), &["a", "b", "c"]).len(), 1);
+    fn showing_a_replaced_or_deleted_value_is_a_violation() {
+        assert_eq!(violations(three(), &["a", "b", "c"]).len(), 1);
         let delete = || {
             let facts = [
                 asked(4, 0, [delete("reg/a")]),
-                applied(0, "reg/a", was_deleted(&["b", "c"]), true),
+                applied(0, "reg/a", delete_change(&["b", "c"]), true),
                 written(4),
             ];
             [three(), facts.to_vec()].concat()
         };
-        assert_eq!(wrong(delete(), &[]), NONE);
-        assert_eq!(wrong(delete(), &["b"]).len(), 1);
+        assert_eq!(violations(delete(), &[]), NONE);
+        assert_eq!(violations(delete(), &["b"]).len(), 1);
         let lost = [delete(), vec![damaged(0, [lost_request("reg/a", 4)])]].concat();
-        assert_eq!(wrong(lost.clone(), &["b"]), NONE, "the delete is lost, and each may be back");
-        assert_eq!(wrong(lost, &["a", "b"]).len(), 1);
+        assert_eq!(violations(lost.clone(), &["b"]), NONE, "the delete is lost, and each may be back");
+        assert_eq!(violations(lost, &["a", "b"]).len(), 1);
     }
 
     #[test]
-    fn an_unknown_refused_or_duplicate_value_is_shown() {
-        assert_eq!(wrong(three(), &["b", "c", "x"]).len(), 1);
+    fn an_unknown_refused_or_duplicate_value_is_a_violation() {
+        assert_eq!(violations(three(), &["b", "c", "x"]).len(), 1);
         let refused = vec![asked(4, 0, [set("reg/a", "x")]), refused(4)];
-        assert_eq!(wrong([three(), refused].concat(), &["b", "c", "x"]).len(), 1);
-        assert_eq!(wrong(three(), &["b", "c", "c"]).len(), 1);
+        assert_eq!(violations([three(), refused].concat(), &["b", "c", "x"]).len(), 1);
+        assert_eq!(violations(three(), &["b", "c", "c"]).len(), 1);
         let elsewhere = vec![asked(4, 0, [set("reg/b", "x")])];
-        assert_eq!(wrong([three(), elsewhere].concat(), &["b", "c", "x"]).len(), 1, "of another key");
+        assert_eq!(violations([three(), elsewhere].concat(), &["b", "c", "x"]).len(), 1, "of another key");
     }
 
     #[test]
-    fn an_unanswered_write_is_there_or_not_and_what_it_replaced_too() {
+    fn an_unanswered_write_may_or_may_not_take_effect() {
         let open = || [three(), vec![asked(4, 0, [set("reg/a", "d")]), stopped(0), started(0)]].concat();
-        assert_eq!(wrong(open(), &["b", "c"]), NONE);
-        assert_eq!(wrong(open(), &["d"]), NONE);
-        assert_eq!(wrong(open(), &["b", "d"]), NONE);
-        assert_eq!(wrong(open(), &["b"]).len(), 1, "without it nothing can have replaced c");
+        assert_eq!(violations(open(), &["b", "c"]), NONE);
+        assert_eq!(violations(open(), &["d"]), NONE);
+        assert_eq!(violations(open(), &["b", "d"]), NONE);
+        assert_eq!(violations(open(), &["b"]).len(), 1, "without it nothing can have replaced c");
         let later = || [open(), write(5, 1, "e", &[])].concat();
-        assert_eq!(wrong(later(), &["d", "e"]), NONE);
-        assert_eq!(wrong(later(), &["d"]).len(), 1, "e was asked for after the process had ended");
+        assert_eq!(violations(later(), &["d", "e"]), NONE);
+        assert_eq!(violations(later(), &["d"]).len(), 1, "e was asked for after the process had ended");
     }
 
     #[test]
-    fn an_unanswered_write_that_its_origin_showed_stays() {
-        let open = vec![asked(4, 0, [set("reg/a", "d")]), applied(0, "reg/a", was_set("d", &["b"]), true)];
-        assert_eq!(wrong([three(), open.clone()].concat(), &["c", "d"]), NONE);
-        assert_eq!(wrong([three(), open].concat(), &["c"]).len(), 1);
+    fn an_unanswered_write_applied_by_its_origin_must_survive() {
+        let open = vec![asked(4, 0, [set("reg/a", "d")]), applied(0, "reg/a", set_change("d", &["b"]), true)];
+        assert_eq!(violations([three(), open.clone()].concat(), &["c", "d"]), NONE);
+        assert_eq!(violations([three(), open].concat(), &["c"]).len(), 1);
     }
 
     #[test]
-    fn an_unanswered_delete_explains_what_is_missing() {
+    fn an_unanswered_delete_explains_missing_values() {
         let open = || [three(), vec![asked(4, 0, [delete("reg/a")]), stopped(0), started(0)]].concat();
-        assert_eq!(wrong(open(), &[]), NONE);
-        assert_eq!(wrong(open(), &["a", "b", "c"]).len(), 1);
+        assert_eq!(violations(open(), &[]), NONE);
+        assert_eq!(violations(open(), &["a", "b", "c"]).len(), 1);
         let refused = [three(), vec![asked(4, 0, [delete("reg/a")]), refused(4)]].concat();
-        assert_eq!(wrong(refused, &[]).len(), 2);
+        assert_eq!(violations(refused, &[]).len(), 2);
     }
 
     #[test]
-    fn what_a_lost_write_replaced_may_be_back() {
+    fn values_replaced_by_a_lost_write_may_reappear() {
         let lost = || [three(), vec![damaged(0, [lost("reg/a", "b", None)])]].concat();
-        assert_eq!(wrong(lost(), &["a", "c"]), NONE);
-        assert_eq!(wrong(lost(), &["b", "c"]), NONE);
-        assert_eq!(wrong(lost(), &["c"]), NONE);
-        assert_eq!(wrong(lost(), &["a"]).len(), 1, "c is not lost");
+        assert_eq!(violations(lost(), &["a", "c"]), NONE);
+        assert_eq!(violations(lost(), &["b", "c"]), NONE);
+        assert_eq!(violations(lost(), &["c"]), NONE);
+        assert_eq!(violations(lost(), &["a"]).len(), 1, "c is not lost");
     }
 
     #[test]
-    fn a_register_reads_as_a_register() {
+    fn a_register_read_as_another_type_is_a_violation() {
         let history = vec![started(0), shown(0, "reg/a", elements(&["x"])), Fact::Ended];
-        assert_eq!(judge_untimed(&mut Acknowledged::default(), history).len(), 1);
+        assert_eq!(run_checker_untimed(&mut Acknowledged::default(), history).len(), 1);
     }
 }

@@ -17,18 +17,18 @@ impl Checker for Authorship {
         "authorship"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
-        if let Fact::Stored { host, is_genuine } = &observation.fact {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        if let Fact::EntryStored { host, is_authentic } = &observation.fact {
             self.stored += 1;
-            if !is_genuine {
-                wrong.push(format!(
+            if !is_authentic {
+                violations.push(format!(
                     "{host} has stored an entry that its author has not written, or may not write"
                 ));
             }
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("entries stored beside hostile members", self.stored)]
     }
 }
@@ -41,8 +41,8 @@ mod tests {
 
     #[test]
     fn a_forged_entry_is_a_violation() {
-        let stored = |is_genuine| Fact::Stored { host: Host(0), is_genuine };
-        assert!(judge_untimed(&mut Authorship::default(), [stored(true)]).is_empty());
-        assert_eq!(judge_untimed(&mut Authorship::default(), [stored(true), stored(false)]).len(), 1);
+        let stored = |is_authentic| Fact::EntryStored { host: Host(0), is_authentic };
+        assert!(run_checker_untimed(&mut Authorship::default(), [stored(true)]).is_empty());
+        assert_eq!(run_checker_untimed(&mut Authorship::default(), [stored(true), stored(false)]).len(), 1);
     }
 }

@@ -17,15 +17,15 @@ impl Checker for Bounds {
         "bounds"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let Fact::Measured { host, bound, value, max } = &observation.fact else { return };
         *self.measured.entry(bound).or_default() += 1;
         if value > max && self.reported.insert((bound, *host)) {
-            wrong.push(format!("{host} exceeds {bound}: {value} instead of at most {max}"));
+            violations.push(format!("{host} exceeds {bound}: {value} instead of at most {max}"));
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("bounds", self.measured.len() as u64), ("sizes measured", self.measured.values().sum())]
     }
 }
@@ -36,11 +36,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_is_at_its_bound_or_above() {
+    fn a_size_above_its_bound_is_reported_once_per_host() {
         let measured = |host, value| Fact::Measured { host: Host(host), bound: "QUEUE_MAX", value, max: 10 };
         let mut bounds = Bounds::default();
-        assert!(judge_untimed(&mut bounds, [measured(0, 0), measured(0, 10)]).is_empty());
-        assert_eq!(judge_untimed(&mut bounds, [measured(0, 11), measured(0, 12), measured(1, 11)]).len(), 2);
-        assert_eq!(bounds.looked_at(), [("bounds", 1), ("sizes measured", 5)]);
+        assert!(run_checker_untimed(&mut bounds, [measured(0, 0), measured(0, 10)]).is_empty());
+        assert_eq!(
+            run_checker_untimed(&mut bounds, [measured(0, 11), measured(0, 12), measured(1, 11)]).len(),
+            2
+        );
+        assert_eq!(bounds.coverage(), [("bounds", 1), ("sizes measured", 5)]);
     }
 }

@@ -3,9 +3,9 @@
 //! Strong eventual consistency (Shapiro, Preguiça, Baquero, Zawirski 2011, section 2): correct replicas that have
 //! received the same updates have equal state. This gives three rules:
 //!
-//! - After `Healed`, all running hosts see each other within [`Patience::meshed`].
+//! - After `Healed`, all running hosts see each other within [`TimeLimits::meshed`].
 //! - After `Meshed`, or after the last write, the digests of state *and* clock become equal on all hosts within
-//!   [`Patience::converged`], and stay equal. Equal state with unequal clocks is a violation: an update is missing
+//!   [`TimeLimits::converged`], and stay equal. Equal state with unequal clocks is a violation: an update is missing
 //!   somewhere, even if no value shows it.
 //! - At the end, two hosts with equal state digests show the same value under each key. Leases (under `lent/` and `ttl/`) are
 //!   exempt, because each host expires them by its own clock.
@@ -13,7 +13,7 @@
 //! There are no exceptions, because no fault happens after `Healed`.
 
 use super::reads::{LastReads, names};
-use super::{Checker, Patience};
+use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Digest, Moment};
 use std::collections::BTreeMap;
@@ -22,12 +22,12 @@ use std::time::Duration;
 /// Compares the replicas of all running hosts.
 #[derive(Debug)]
 pub struct Convergence {
-    patience: Patience,
+    time_limits: TimeLimits,
     hosts: Vec<Option<Process>>,
     /// Number of running processes.
     running: usize,
     /// Number of processes per pair of digests.
-    sums: BTreeMap<Sum, usize>,
+    digest_counts: BTreeMap<DigestPair, usize>,
     healed: Option<Moment>,
     meshed: Option<Moment>,
     /// Time of the last write. Expiring leases delete their values, which counts as a write.
@@ -37,27 +37,27 @@ pub struct Convergence {
     reads: LastReads,
     was_late_to_mesh: bool,
     was_late_to_converge: bool,
-    looks: u64,
+    digests_compared: u64,
     compared: u64,
 }
 
 /// Digests of state and clock.
-type Sum = (Digest, Digest);
+type DigestPair = (Digest, Digest);
 
 /// A running process, and its last digests.
 #[derive(Debug, Default)]
 struct Process {
-    sum: Option<Sum>,
+    sum: Option<DigestPair>,
 }
 
 impl Convergence {
     /// A checker with the given time limits.
-    pub fn new(patience: Patience) -> Self {
+    pub fn new(time_limits: TimeLimits) -> Self {
         Convergence {
-            patience,
+            time_limits,
             hosts: Vec::new(),
             running: 0,
-            sums: BTreeMap::new(),
+            digest_counts: BTreeMap::new(),
             healed: None,
             meshed: None,
             written: None,
@@ -65,7 +65,7 @@ impl Convergence {
             reads: LastReads::default(),
             was_late_to_mesh: false,
             was_late_to_converge: false,
-            looks: 0,
+            digests_compared: 0,
             compared: 0,
         }
     }
@@ -87,16 +87,16 @@ impl Checker for Convergence {
         "convergence"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
         let is_end = matches!(observation.fact, Fact::Ended);
-        self.check_deadlines(now, is_end, wrong);
+        self.check_deadlines(now, is_end, violations);
         self.reads.observe(observation);
         match &observation.fact {
             Fact::Started { host } => self.replace(*host, Some(Process::default()), now),
             Fact::Stopped { host, .. } => self.replace(*host, None, now),
-            Fact::Summed { host, state, clock } => {
-                self.looks += 1;
+            Fact::Digests { host, state, clock } => {
+                self.digests_compared += 1;
                 // Ignore digests of a host that doesn't run.
                 if self.hosts.get(host.index()).is_some_and(Option::is_some) {
                     self.replace(*host, Some(Process { sum: Some((*state, *clock)) }), now);
@@ -106,15 +106,15 @@ impl Checker for Convergence {
             Fact::Healed => (self.healed, self.meshed) = (Some(now), None),
             // They may have meshed before, at the start of the run.
             Fact::Meshed if self.healed.is_some() => self.meshed = self.meshed.or(Some(now)),
-            Fact::Ended => self.compare_reads(wrong),
+            Fact::Ended => self.compare_reads(violations),
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("meshes awaited", u64::from(self.meshed.is_some())),
-            ("digests compared", self.looks),
+            ("digests compared", self.digests_compared),
             ("keys compared between replicas", self.compared),
         ]
     }
@@ -130,46 +130,50 @@ impl Convergence {
         if let Some(old) = std::mem::replace(&mut self.hosts[host.index()], process) {
             self.running -= 1;
             if let Some(sum) = old.sum
-                && let Some(count) = self.sums.get_mut(&sum)
+                && let Some(count) = self.digest_counts.get_mut(&sum)
             {
                 *count -= 1;
                 if *count == 0 {
-                    self.sums.remove(&sum);
+                    self.digest_counts.remove(&sum);
                 }
             }
         }
         if let Some(sum) = new {
-            *self.sums.entry(sum).or_default() += 1;
+            *self.digest_counts.entry(sum).or_default() += 1;
         }
-        let all_show_one = self.sums.values().next() == Some(&self.running);
+        let all_show_one = self.digest_counts.values().next() == Some(&self.running);
         self.equal = if all_show_one { self.equal.or(Some(now)) } else { None };
     }
 
     /// Checks the time limits. Called before the observation is applied, because it may be the late one.
-    fn check_deadlines(&mut self, now: Moment, is_end: bool, wrong: &mut Vec<String>) {
-        let is_over = |since: Moment, patience: Duration| {
+    fn check_deadlines(&mut self, now: Moment, is_end: bool, violations: &mut Vec<String>) {
+        let is_over = |since: Moment, time_limits: Duration| {
             let passed = now.since(since);
-            passed > patience || is_end && passed == patience
+            passed > time_limits || is_end && passed == time_limits
         };
         if let Some(healed) = self.healed
             && self.meshed.is_none()
             && !self.was_late_to_mesh
-            && is_over(healed, self.patience.meshed)
+            && is_over(healed, self.time_limits.meshed)
         {
             self.was_late_to_mesh = true;
-            wrong.push(format!("some hosts don't see each other {:?} after healing", now.since(healed)));
+            violations.push(format!("some hosts don't see each other {:?} after healing", now.since(healed)));
         }
         let Some(meshed) = self.meshed.filter(|_| !self.was_late_to_converge) else { return };
         let since = self.written.map_or(meshed, |written| written.max(meshed));
-        if self.equal.is_none() && self.running > 0 && is_over(since, self.patience.converged) {
+        if self.equal.is_none() && self.running > 0 && is_over(since, self.time_limits.converged) {
             self.was_late_to_converge = true;
-            wrong.push(format!("{:?} after all hosts connected: {}", now.since(since), self.differences()));
+            violations.push(format!(
+                "{:?} after all hosts connected: {}",
+                now.since(since),
+                self.differences()
+            ));
         }
     }
 
     /// Describes the hosts that differ from the majority.
     fn differences(&self) -> String {
-        let Some((most, _)) = self.sums.iter().max_by_key(|(_, count)| **count) else {
+        let Some((most, _)) = self.digest_counts.iter().max_by_key(|(_, count)| **count) else {
             return "no replica was examined".to_owned();
         };
         let (mut of_state, mut of_clock, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
@@ -196,7 +200,7 @@ impl Convergence {
         parts.join(", ")
     }
 
-    fn compare_reads(&mut self, wrong: &mut Vec<String>) {
+    fn compare_reads(&mut self, violations: &mut Vec<String>) {
         for (key, groups) in self.reads.iter().filter(|(key, _)| !matches!(key.namespace(), "lent" | "ttl")) {
             self.compared += 1;
             let mut first: BTreeMap<Digest, (usize, Host)> = BTreeMap::new();
@@ -208,7 +212,8 @@ impl Convergence {
                 (other != group).then_some((at, host))
             });
             if let Some((one, other)) = different {
-                wrong.push(format!("{one} and {other} have equal digests but different values for {key}"));
+                violations
+                    .push(format!("{one} and {other} have equal digests but different values for {key}"));
             }
         }
     }
@@ -220,67 +225,67 @@ mod tests {
     use super::*;
     use chinwag_crdt::Read;
 
-    fn summed(host: u32, state: &str, clock: &str) -> Fact {
+    fn digests(host: u32, state: &str, clock: &str) -> Fact {
         let digest = |text: &str| Digest::of("test", text.as_bytes());
-        Fact::Summed { host: Host(host), state: digest(state), clock: digest(clock) }
+        Fact::Digests { host: Host(host), state: digest(state), clock: digest(clock) }
     }
 
     /// Three hosts, healed at 1000 ms. Each time limit is 1000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (Convergence, Vec<String>) {
-        let mut checker = Convergence::new(patience());
+        let mut checker = Convergence::new(time_limits());
         let before = [(0, started(0)), (0, started(1)), (0, started(2)), (1000, Fact::Healed)];
-        let wrong = judge(&mut checker, before.into_iter().chain(history));
-        (checker, wrong)
+        let violations = run_checker(&mut checker, before.into_iter().chain(history));
+        (checker, violations)
     }
 
-    fn wrong(history: Vec<(u64, Fact)>) -> usize {
+    fn violations(history: Vec<(u64, Fact)>) -> usize {
         check(history).1.len()
     }
 
     /// All hosts mesh at 1500 ms, and two of them are equal.
-    fn met() -> Vec<(u64, Fact)> {
-        vec![(1500, Fact::Meshed), (1600, summed(0, "x", "c")), (1700, summed(1, "x", "c"))]
+    fn meshed_history() -> Vec<(u64, Fact)> {
+        vec![(1500, Fact::Meshed), (1600, digests(0, "x", "c")), (1700, digests(1, "x", "c"))]
     }
 
     fn then(more: impl IntoIterator<Item = (u64, Fact)>) -> Vec<(u64, Fact)> {
-        met().into_iter().chain(more).collect()
+        meshed_history().into_iter().chain(more).collect()
     }
 
     #[test]
-    fn all_meet_and_become_equal() {
-        let looks = [(1800, summed(2, "y", "c")), (2400, summed(2, "x", "c")), (9000, Fact::Ended)];
-        let (checker, wrong) = check(then(looks));
-        assert!(wrong.is_empty(), "{wrong:?}");
+    fn meshing_and_converging_in_time_passes() {
+        let later = [(1800, digests(2, "y", "c")), (2400, digests(2, "x", "c")), (9000, Fact::Ended)];
+        let (checker, violations) = check(then(later));
+        assert!(violations.is_empty(), "{violations:?}");
         assert_eq!((checker.meshed_ms(), checker.converged_ms()), (Some(500), Some(1400)));
-        assert_eq!(looked_at(&checker, "digests compared"), 4);
+        assert_eq!(coverage(&checker, "digests compared"), 4);
     }
 
     #[test]
-    fn hosts_do_not_mesh_in_time() {
-        assert_eq!(wrong(vec![(2001, Fact::Meshed)]), 1);
-        assert_eq!(wrong(vec![(2000, Fact::Ended)]), 1);
-        assert_eq!(wrong(vec![(1999, Fact::Ended)]), 0, "their time was not over");
-        let mut checker = Convergence::new(patience());
+    fn late_meshing_is_a_violation() {
+        assert_eq!(violations(vec![(2001, Fact::Meshed)]), 1);
+        assert_eq!(violations(vec![(2000, Fact::Ended)]), 1);
+        assert_eq!(violations(vec![(1999, Fact::Ended)]), 0, "their time was not over");
+        let mut checker = Convergence::new(time_limits());
         let before = [(0, started(0)), (10, Fact::Meshed), (1000, Fact::Healed), (3000, Fact::Ended)];
-        assert_eq!(judge(&mut checker, before).len(), 1, "they had met before the faults only");
+        assert_eq!(run_checker(&mut checker, before).len(), 1, "they had met before the faults only");
         assert_eq!(
-            wrong(vec![(5000, started(0)), (6000, started(1)), (7000, Fact::Ended)]),
+            violations(vec![(5000, started(0)), (6000, started(1)), (7000, Fact::Ended)]),
             1,
             "reported once"
         );
     }
 
     #[test]
-    fn replicas_do_not_converge_in_time() {
-        let late = check(then([(2501, summed(2, "x", "c")), (9000, Fact::Ended)])).1;
+    fn late_convergence_is_a_violation() {
+        let late = check(then([(2501, digests(2, "x", "c")), (9000, Fact::Ended)])).1;
         assert_eq!(late.len(), 1);
         assert!(late[0].ends_with("not examined on n2"), "{late:?}");
-        let (checker, never) = check(then([(1800, summed(2, "y", "c")), (2500, Fact::Ended)]));
+        let (checker, never) = check(then([(1800, digests(2, "y", "c")), (2500, Fact::Ended)]));
         assert_eq!(never.len(), 1);
         assert!(never[0].ends_with("state differs from the majority on n2"), "{never:?}");
         assert_eq!(checker.converged_ms(), None);
         assert_eq!(
-            wrong(then([(1800, summed(2, "y", "c")), (2499, Fact::Ended)])),
+            violations(then([(1800, digests(2, "y", "c")), (2499, Fact::Ended)])),
             0,
             "their time was not over"
         );
@@ -291,59 +296,59 @@ mod tests {
         let what = chinwag_crdt::ChangeKind::Enabled;
         let key = "flag/a".parse().unwrap();
         let written = (2400, Fact::Applied { host: Host(2), key, what, local: true });
-        let looks = |back| [(1800, summed(2, "y", "c")), written.clone(), (back, summed(2, "x", "c"))];
-        assert_eq!(wrong(then(looks(3400).into_iter().chain([(9000, Fact::Ended)]))), 0);
-        assert_eq!(wrong(then(looks(3401).into_iter().chain([(9000, Fact::Ended)]))), 1);
+        let later = |back| [(1800, digests(2, "y", "c")), written.clone(), (back, digests(2, "x", "c"))];
+        assert_eq!(violations(then(later(3400).into_iter().chain([(9000, Fact::Ended)]))), 0);
+        assert_eq!(violations(then(later(3401).into_iter().chain([(9000, Fact::Ended)]))), 1);
     }
 
     #[test]
-    fn clocks_differ() {
-        let wrong = check(then([(1800, summed(2, "x", "d")), (9000, Fact::Ended)])).1;
-        assert_eq!(wrong.len(), 1);
-        assert!(wrong[0].contains("clock differs"), "{wrong:?}");
+    fn equal_states_with_different_clocks_are_a_violation() {
+        let violations = check(then([(1800, digests(2, "x", "d")), (9000, Fact::Ended)])).1;
+        assert_eq!(violations.len(), 1);
+        assert!(violations[0].contains("clock differs"), "{violations:?}");
     }
 
     #[test]
-    fn replicas_do_not_stay_equal() {
+    fn diverging_after_convergence_is_a_violation() {
         let part = |back| {
             then([
-                (1800, summed(2, "x", "c")),
-                (2600, summed(1, "y", "c")),
-                (back, summed(1, "x", "c")),
+                (1800, digests(2, "x", "c")),
+                (2600, digests(1, "y", "c")),
+                (back, digests(1, "x", "c")),
                 (9000, Fact::Ended),
             ])
         };
-        assert_eq!(wrong(part(2600)), 1);
-        assert_eq!(wrong(part(3600)), 1);
+        assert_eq!(violations(part(2600)), 1);
+        assert_eq!(violations(part(3600)), 1);
     }
 
     #[test]
     fn a_stopped_host_need_not_be_equal() {
-        let history = then([(1800, summed(2, "y", "c")), (1900, stopped(2)), (9000, Fact::Ended)]);
-        let (checker, wrong) = check(history);
-        assert!(wrong.is_empty(), "{wrong:?}");
+        let history = then([(1800, digests(2, "y", "c")), (1900, stopped(2)), (9000, Fact::Ended)]);
+        let (checker, violations) = check(history);
+        assert!(violations.is_empty(), "{violations:?}");
         assert_eq!(checker.converged_ms(), Some(900));
     }
 
     #[test]
-    fn equal_digests_and_unequal_reads() {
-        let looks = |read| {
+    fn equal_digests_with_different_reads_are_a_violation() {
+        let later = |read| {
             then([
-                (1800, summed(2, "x", "c")),
+                (1800, digests(2, "x", "c")),
                 (1900, shown(0, "tally/a", Some(Read::Counter(1)))),
                 (1900, shown(2, "tally/a", read)),
                 (9000, Fact::Ended),
             ])
         };
-        assert_eq!(wrong(looks(Some(Read::Counter(1)))), 0);
-        assert_eq!(wrong(looks(Some(Read::Counter(2)))), 1);
-        assert_eq!(wrong(looks(None)), 1);
+        assert_eq!(violations(later(Some(Read::Counter(1)))), 0);
+        assert_eq!(violations(later(Some(Read::Counter(2)))), 1);
+        assert_eq!(violations(later(None)), 1);
         let lent = then([
-            (1800, summed(2, "x", "c")),
+            (1800, digests(2, "x", "c")),
             (1900, shown(0, "lent/a", Some(Read::Counter(1)))),
             (1900, shown(2, "lent/a", None)),
             (9000, Fact::Ended),
         ]);
-        assert_eq!(wrong(lent), 0, "each shows it by its own clock");
+        assert_eq!(violations(lent), 0, "each shows it by its own clock");
     }
 }

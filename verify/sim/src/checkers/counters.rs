@@ -11,7 +11,7 @@
 //! and clients don't know which; for such keys it is enough that all replicas agree.
 
 use super::Checker;
-use super::ledger::{Fate, Ledger};
+use super::ledger::{Ledger, RequestStatus};
 use super::reads::{LastReads, names};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Key;
@@ -52,29 +52,29 @@ impl Checker for Counters {
         "counters"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
-        if let Fact::Answered { request, answer: Answer::Refused } = &observation.fact {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        if let Fact::WriteAnswered { request, answer: Answer::Refused } = &observation.fact {
             self.refuse(*request);
         }
         self.ledger.observe(observation);
         self.reads.observe(observation);
         match &observation.fact {
-            Fact::Asked { ops, .. } => self.ask(ops, 1),
+            Fact::WriteRequested { ops, .. } => self.add_requested(ops, 1),
             Fact::Applied {
                 host,
                 key,
                 what: ChangeKind::Incremented { total, .. } | ChangeKind::Reset { total, .. },
                 ..
             }
-            | Fact::Shown { host, key, read: Some(Read::Counter(total)) } => {
-                self.bound(*host, key, *total, wrong);
+            | Fact::KeyRead { host, key, read: Some(Read::Counter(total)) } => {
+                self.bound(*host, key, *total, violations);
             }
-            Fact::Ended => self.conclude(wrong),
+            Fact::Ended => self.check_final_reads(violations),
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("counter totals bounded", self.totals),
             ("counters compared", self.compared),
@@ -84,7 +84,7 @@ impl Checker for Counters {
 }
 
 impl Counters {
-    fn ask(&mut self, ops: &[Op], sign: i128) {
+    fn add_requested(&mut self, ops: &[Op], sign: i128) {
         for op in ops {
             if let Op::Increment { key, by } = op
                 && key.namespace() == "count"
@@ -96,24 +96,25 @@ impl Counters {
 
     fn refuse(&mut self, request: Request) {
         let Some(entry) = self.ledger.get(request) else { return };
-        if entry.fate == Fate::Open {
+        if entry.status == RequestStatus::Open {
             let ops = entry.ops.clone();
-            self.ask(&ops, -1);
+            self.add_requested(&ops, -1);
         }
     }
 
-    fn bound(&mut self, host: Host, key: &Key, total: i128, wrong: &mut Vec<String>) {
+    fn bound(&mut self, host: Host, key: &Key, total: i128, violations: &mut Vec<String>) {
         if key.namespace() != "count" {
             return;
         }
         self.totals += 1;
         let max = self.asked.get(key).copied().unwrap_or(0);
         if total > max {
-            wrong.push(format!("{key} is {total} at {host}, but all requested increments add up to {max}"));
+            violations
+                .push(format!("{key} is {total} at {host}, but all requested increments add up to {max}"));
         }
     }
 
-    fn conclude(&mut self, wrong: &mut Vec<String>) {
+    fn check_final_reads(&mut self, violations: &mut Vec<String>) {
         for (key, groups) in self.reads.iter() {
             let expected = self.expected(key);
             self.unsure += u64::from(!expected.maybe.is_empty());
@@ -123,14 +124,15 @@ impl Counters {
                     None => 0,
                     Some(Read::Counter(total)) => *total,
                     Some(other) => {
-                        wrong.push(format!("{key} is no counter at {}, but {other:?}", names(&hosts)));
+                        violations.push(format!("{key} is no counter at {}, but {other:?}", names(&hosts)));
                         continue;
                     }
                 };
                 if !expected.allows(total) {
                     let Expected { sure, maybe } = &expected;
                     let hosts = names(&hosts);
-                    wrong.push(format!("{key} is {total} at {hosts}, not {sure} plus a subset of {maybe:?}"));
+                    violations
+                        .push(format!("{key} is {total} at {hosts}, not {sure} plus a subset of {maybe:?}"));
                 }
             }
         }
@@ -142,12 +144,12 @@ impl Counters {
         for &id in self.ledger.of_key(key) {
             let Some((Op::Increment { by, .. }, entry)) = self.ledger.op(id) else { continue };
             let by = i128::from(*by);
-            match entry.fate {
-                Fate::Refused => {}
+            match entry.status {
+                RequestStatus::Refused => {}
                 _ if self.ledger.is_lost(id) => maybe.push(by),
-                Fate::Written => sure += by,
+                RequestStatus::Written => sure += by,
                 // The operations of one request take effect together or not at all.
-                Fate::Open => *unanswered.entry(id.0).or_default() += by,
+                RequestStatus::Open => *unanswered.entry(id.0).or_default() += by,
             }
         }
         maybe.extend(unanswered.into_values());
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     /// 5 + 2 acknowledged, 10 and 100 + 1 unanswered, 1000 refused; then `more`, then a read.
-    fn wrong(more: Vec<Fact>, at_last: Option<Read>) -> Vec<String> {
+    fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
             started(0),
             asked(1, 0, [increment("count/a", 5), increment("count/a", 2)]),
@@ -192,44 +194,51 @@ mod tests {
             refused(4),
         ];
         history.extend(more);
-        history.extend([shown(0, "count/a", at_last), Fact::Ended]);
+        history.extend([shown(0, "count/a", final_read), Fact::Ended]);
         let mut checker = Counters::default();
-        let wrong = judge_untimed(&mut checker, history);
-        assert_eq!(looked_at(&checker, "counters compared"), 1);
-        wrong
+        let violations = run_checker_untimed(&mut checker, history);
+        assert_eq!(coverage(&checker, "counters compared"), 1);
+        violations
     }
 
     #[test]
-    fn the_acknowledged_and_some_unanswered_increments_count() {
+    fn a_total_may_include_any_unanswered_increments() {
         for total in [7, 17, 108, 118] {
-            assert_eq!(wrong(vec![], Some(Read::Counter(total))).len(), 0, "{total}");
+            assert_eq!(violations(vec![], Some(Read::Counter(total))).len(), 0, "{total}");
         }
     }
 
     #[test]
-    fn an_acknowledged_increment_is_missing() {
-        assert_eq!(wrong(vec![], Some(Read::Counter(2))).len(), 1);
-        assert_eq!(wrong(vec![], None).len(), 1);
+    fn a_missing_acknowledged_increment_is_a_violation() {
+        assert_eq!(violations(vec![], Some(Read::Counter(2))).len(), 1);
+        assert_eq!(violations(vec![], None).len(), 1);
     }
 
     #[test]
-    fn a_sum_that_no_subset_gives() {
-        assert_eq!(wrong(vec![], Some(Read::Counter(8))).len(), 1, "half of a request");
-        assert_eq!(wrong(vec![], Some(Read::Counter(27))).len(), 1, "one of them twice");
+    fn a_total_that_no_subset_of_increments_gives_is_a_violation() {
+        assert_eq!(violations(vec![], Some(Read::Counter(8))).len(), 1, "half of a request");
+        assert_eq!(violations(vec![], Some(Read::Counter(27))).len(), 1, "one of them twice");
     }
 
     #[test]
     fn a_sum_above_all_requests_is_reported_at_once() {
         let more = |total| vec![applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
-        assert_eq!(wrong(more(118), Some(Read::Counter(7))).len(), 0);
-        assert_eq!(wrong(more(119), Some(Read::Counter(7))).len(), 1);
-        assert_eq!(wrong(vec![], Some(Read::Counter(1007))).len(), 2, "refused: above all, and no subset");
+        assert_eq!(violations(more(118), Some(Read::Counter(7))).len(), 0);
+        assert_eq!(violations(more(119), Some(Read::Counter(7))).len(), 1);
+        assert_eq!(
+            violations(vec![], Some(Read::Counter(1007))).len(),
+            2,
+            "refused: above all, and no subset"
+        );
     }
 
     #[test]
-    fn a_lost_increment_counts_or_not() {
+    fn a_lost_increment_may_or_may_not_count() {
         let lost = |total| {
-            wrong(vec![damaged(0, [lost_request("count/a", 1)])], (total > 0).then_some(Read::Counter(total)))
+            violations(
+                vec![damaged(0, [lost_request("count/a", 1)])],
+                (total > 0).then_some(Read::Counter(total)),
+            )
         };
         for total in [0, 2, 5, 7, 17] {
             assert_eq!(lost(total).len(), 0, "{total}");
@@ -238,17 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn many_unanswered_ones_are_bounded() {
+    fn many_unanswered_increments_are_checked_by_range() {
         let many = |total| {
             let all = (10..40).map(|n| asked(n, 0, [increment("count/a", 1)])).collect();
-            wrong(all, Some(Read::Counter(total)))
+            violations(all, Some(Read::Counter(total)))
         };
         assert_eq!(many(7 + 30).len(), 0);
         assert_eq!(many(6).len(), 1);
     }
 
     #[test]
-    fn a_counter_reads_as_a_counter() {
-        assert_eq!(wrong(vec![], elements(&["x"])).len(), 1);
+    fn a_counter_read_as_another_type_is_a_violation() {
+        assert_eq!(violations(vec![], elements(&["x"])).len(), 1);
     }
 }

@@ -24,7 +24,7 @@ impl Checker for Counts {
         "counts"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         match &observation.fact {
             Fact::WaitMet { request: Request(number), wait, holders, members, lacking } => {
                 self.waits += 1;
@@ -35,7 +35,7 @@ impl Checker for Counts {
                 };
                 if !is_true {
                     let lacking = names(lacking);
-                    wrong.push(format!(
+                    violations.push(format!(
                         "request {number} has met its wait ({wait:?}), but of {members} members {lacking} never stored it"
                     ));
                 }
@@ -43,7 +43,7 @@ impl Checker for Counts {
             Fact::Converged { host, lacking } => {
                 self.convergences += 1;
                 if !lacking.is_empty() {
-                    wrong.push(format!(
+                    violations.push(format!(
                         "{host} reports convergence, but {} never had its state",
                         names(lacking)
                     ));
@@ -53,7 +53,7 @@ impl Checker for Counts {
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("waits compared with all members", self.waits), ("reports of convergence", self.convergences)]
     }
 }
@@ -64,8 +64,8 @@ mod tests {
     use super::*;
     use crate::observation::Host;
 
-    fn is_wrong(fact: Fact) -> bool {
-        !judge_untimed(&mut Counts::default(), [fact]).is_empty()
+    fn is_violation(fact: Fact) -> bool {
+        !run_checker_untimed(&mut Counts::default(), [fact]).is_empty()
     }
 
     fn met(wait: WaitFor, holders: u32, members: u32) -> Fact {
@@ -80,15 +80,15 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_counts_members_that_are_off() {
-        assert!(!is_wrong(met(WaitFor::All, 3, 3)) && is_wrong(met(WaitFor::All, 2, 3)));
-        assert!(!is_wrong(met(WaitFor::Majority, 2, 3)) && is_wrong(met(WaitFor::Majority, 2, 4)));
-        assert!(!is_wrong(met(WaitFor::Online, 1, 3)));
+    fn a_wait_must_count_offline_members() {
+        assert!(!is_violation(met(WaitFor::All, 3, 3)) && is_violation(met(WaitFor::All, 2, 3)));
+        assert!(!is_violation(met(WaitFor::Majority, 2, 3)) && is_violation(met(WaitFor::Majority, 2, 4)));
+        assert!(!is_violation(met(WaitFor::Online, 1, 3)));
     }
 
     #[test]
     fn convergence_needs_every_member() {
-        assert!(!is_wrong(Fact::Converged { host: Host(0), lacking: Vec::new() }));
-        assert!(is_wrong(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
+        assert!(!is_violation(Fact::Converged { host: Host(0), lacking: Vec::new() }));
+        assert!(is_violation(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
     }
 }

@@ -2,19 +2,19 @@
 //!
 //! This is the *completeness* of a failure detector (Das, Gupta, Motivala 2002, section 1: every failure is detected by
 //! every member; section 3.1: how fast). The checker judges each end of a process, crash or goodbye, that lasts for
-//! [`Patience::crash_known`]. By then every observer that considered the member alive or suspect when it ended, and
+//! [`TimeLimits::crash_known`]. By then every observer that considered the member alive or suspect when it ended, and
 //! that has run unpaused since, must consider it down or left, or no longer show it.
 //!
-//! A crash is not judged if a link was cut at any moment of that span, or within [`Patience::aftermath`] before it,
+//! A crash is not judged if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
 //! because dissemination and verification may then fail.
 //!
 //! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once
 //! all hosts have meshed, every running host is alive.
 
-use super::bits::Bits;
+use super::bit_set::BitSet;
 use super::faults::Faults;
 use super::reads::names;
-use super::{Checker, Patience};
+use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation, Stop};
 use chinwag_base::Moment;
 use chinwag_membership::State;
@@ -24,10 +24,10 @@ use std::time::Duration;
 /// Tracks which observers detect each crash, and when.
 #[derive(Debug)]
 pub struct CrashKnown {
-    patience: Patience,
+    time_limits: TimeLimits,
     faults: Faults,
     /// Per member, the observers that consider it alive or suspect.
-    present: Vec<Bits>,
+    present: Vec<BitSet>,
     /// The last end of each host that doesn't run.
     crashes: BTreeMap<Host, Crash>,
     /// When each crash is judged.
@@ -35,10 +35,10 @@ pub struct CrashKnown {
     detections: Vec<Detection>,
     is_healed: bool,
     /// All hosts have meshed since healing.
-    has_met: bool,
-    judged: u64,
+    has_meshed: bool,
+    checked: u64,
     observers: u64,
-    looks: u64,
+    beliefs_checked: u64,
 }
 
 #[derive(Debug)]
@@ -46,9 +46,9 @@ struct Crash {
     at: Moment,
     how: Stop,
     /// Observers that must detect it and haven't.
-    waiting: Bits,
+    waiting: BitSet,
     /// Whether no cut has disturbed the detection so far.
-    is_clear: bool,
+    is_undisturbed: bool,
     detection: Detection,
 }
 
@@ -67,19 +67,19 @@ pub struct Detection {
 
 impl CrashKnown {
     /// A checker with the given time limits.
-    pub fn new(patience: Patience) -> Self {
+    pub fn new(time_limits: TimeLimits) -> Self {
         CrashKnown {
-            patience,
+            time_limits,
             faults: Faults::default(),
             present: Vec::new(),
             crashes: BTreeMap::new(),
             deadlines: VecDeque::new(),
             detections: Vec::new(),
             is_healed: false,
-            has_met: false,
-            judged: 0,
+            has_meshed: false,
+            checked: 0,
             observers: 0,
-            looks: 0,
+            beliefs_checked: 0,
         }
     }
 
@@ -95,34 +95,40 @@ impl Checker for CrashKnown {
         "crash-known"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
-        self.judge_due(now, wrong);
+        self.check_due(now, violations);
         let was_cut = self.faults.is_cut(now, Duration::ZERO);
         self.faults.observe(observation);
         match &observation.fact {
             Fact::Started { host } => {
                 self.close(*host);
                 self.forget_views_of(*host);
-                self.excuse(*host);
+                self.exempt(*host);
             }
             Fact::Stopped { host, how } => {
                 self.forget_views_of(*host);
-                self.excuse(*host);
+                self.exempt(*host);
                 self.open(*host, *how, now);
             }
-            Fact::Paused { host } => self.excuse(*host),
-            Fact::Skipped { .. } => self.crashes.values_mut().for_each(|crash| crash.is_clear = false),
-            Fact::Cut { .. } if !was_cut => {
-                self.crashes.values_mut().for_each(|crash| crash.is_clear = false);
+            Fact::Paused { host } => self.exempt(*host),
+            Fact::TimeSkipped { .. } => {
+                self.crashes.values_mut().for_each(|crash| crash.is_undisturbed = false)
             }
-            Fact::Believed { host, about, state, .. } => self.believe(*host, *about, Some(*state), now),
-            Fact::Reaped { host, about } => self.believe(*host, *about, None, now),
+            Fact::Cut { .. } if !was_cut => {
+                self.crashes.values_mut().for_each(|crash| crash.is_undisturbed = false);
+            }
+            Fact::MemberChanged { host, about, state, .. } => {
+                self.on_member_changed(*host, *about, Some(*state), now)
+            }
+            Fact::MemberRemoved { host, about } => self.on_member_changed(*host, *about, None, now),
             Fact::Healed => self.is_healed = true,
-            Fact::Meshed => self.has_met = self.is_healed,
-            Fact::Believes { host, about, state } => self.look(*host, *about, *state, now, wrong),
+            Fact::Meshed => self.has_meshed = self.is_healed,
+            Fact::MemberSnapshot { host, about, state } => {
+                self.check_belief(*host, *about, *state, now, violations)
+            }
             Fact::Ended => {
-                self.judge_due(now + Duration::from_nanos(1), wrong);
+                self.check_due(now + Duration::from_nanos(1), violations);
                 let hosts: Vec<Host> = self.crashes.keys().copied().collect();
                 hosts.into_iter().for_each(|host| self.close(host));
             }
@@ -130,11 +136,11 @@ impl Checker for CrashKnown {
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
-            ("crashes and goodbyes judged", self.judged),
+            ("crashes and goodbyes judged", self.checked),
             ("observers that had to detect them", self.observers),
-            ("final beliefs checked", self.looks),
+            ("final beliefs checked", self.beliefs_checked),
         ]
     }
 }
@@ -143,12 +149,12 @@ impl CrashKnown {
     fn open(&mut self, host: Host, how: Stop, now: Moment) {
         let present = self.present.get(host.index());
         let waiting = present.map(|present| present.and(&self.faults.awake)).unwrap_or_default();
-        let is_clear = !self.faults.is_cut(now, self.patience.aftermath);
+        let is_undisturbed = !self.faults.is_cut(now, self.time_limits.grace_period);
         let killed = how == Stop::Killed;
         let detection = Detection { killed, first_suspect: None, first_down: None, all_down: None };
         if !waiting.is_empty() {
-            self.crashes.insert(host, Crash { at: now, how, waiting, is_clear, detection });
-            self.deadlines.push_back((now + self.patience.crash_known, host));
+            self.crashes.insert(host, Crash { at: now, how, waiting, is_undisturbed, detection });
+            self.deadlines.push_back((now + self.time_limits.crash_known, host));
         }
     }
 
@@ -168,15 +174,15 @@ impl CrashKnown {
     }
 
     /// Excuses an observer that doesn't run all the time.
-    fn excuse(&mut self, observer: Host) {
+    fn exempt(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
         });
     }
 
-    fn believe(&mut self, host: Host, about: Host, state: Option<State>, now: Moment) {
+    fn on_member_changed(&mut self, host: Host, about: Host, state: Option<State>, now: Moment) {
         if self.present.len() <= about.index() {
-            self.present.resize(about.index() + 1, Bits::default());
+            self.present.resize(about.index() + 1, BitSet::default());
         }
         let present = &mut self.present[about.index()];
         match state {
@@ -208,46 +214,53 @@ impl CrashKnown {
     }
 
     /// Judges the crashes whose time limit ended before `now`.
-    fn judge_due(&mut self, now: Moment, wrong: &mut Vec<String>) {
+    fn check_due(&mut self, now: Moment, violations: &mut Vec<String>) {
         while let Some(&(deadline, host)) = self.deadlines.front().filter(|(deadline, _)| *deadline < now) {
             self.deadlines.pop_front();
             // The host may have returned and crashed again since.
             let Some(crash) = self.crashes.get_mut(&host) else { continue };
-            if crash.at + self.patience.crash_known != deadline || !crash.is_clear {
+            if crash.at + self.time_limits.crash_known != deadline || !crash.is_undisturbed {
                 continue;
             }
-            self.judged += 1;
-            let ignorant: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).collect();
-            if !ignorant.is_empty() {
-                self.observers += ignorant.len() as u64;
-                let (who, how) = (names(&ignorant), crash.how);
+            self.checked += 1;
+            let unaware: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).collect();
+            if !unaware.is_empty() {
+                self.observers += unaware.len() as u64;
+                let (who, how) = (names(&unaware), crash.how);
                 let after = deadline.since(crash.at);
-                wrong
+                violations
                     .push(format!("{host} stopped ({how:?}), and {after:?} later {who} had not detected it"));
             }
         }
     }
 
     /// Checks one belief at the end of the run.
-    fn look(&mut self, host: Host, about: Host, state: Option<State>, now: Moment, wrong: &mut Vec<String>) {
-        if host == about || !self.faults.runs(host) {
+    fn check_belief(
+        &mut self,
+        host: Host,
+        about: Host,
+        state: Option<State>,
+        now: Moment,
+        violations: &mut Vec<String>,
+    ) {
+        if host == about || !self.faults.is_running(host) {
             return;
         }
-        self.looks += 1;
+        self.beliefs_checked += 1;
         let shown = state.map_or("unknown".to_owned(), |state| state.to_string());
-        if self.faults.runs(about) {
+        if self.faults.is_running(about) {
             // A suspicion is no violation: it may still be refuted.
-            if self.has_met && !matches!(state, Some(State::Alive | State::Suspect)) {
-                wrong.push(format!("{host} considers {about} {shown}, but it runs"));
+            if self.has_meshed && !matches!(state, Some(State::Alive | State::Suspect)) {
+                violations.push(format!("{host} considers {about} {shown}, but it runs"));
             }
         } else if state.is_some_and(State::is_online) {
-            let patience = self.patience.crash_known;
+            let time_limits = self.time_limits.crash_known;
             // A host that was cut off or has just started gets the full time from then on.
-            let is_excused = self.faults.is_cut(now, patience)
-                || self.faults.is_disturbed(host, now, patience)
-                || self.faults.is_disturbed(about, now, patience);
-            if !is_excused {
-                wrong.push(format!("{host} considers {about} {shown}, but it stopped long ago"));
+            let is_exempt = self.faults.is_cut(now, time_limits)
+                || self.faults.is_disturbed(host, now, time_limits)
+                || self.faults.is_disturbed(about, now, time_limits);
+            if !is_exempt {
+                violations.push(format!("{host} considers {about} {shown}, but it stopped long ago"));
             }
         }
     }
@@ -260,48 +273,48 @@ mod tests {
 
     /// Three hosts that know each other; host 2 is killed at 5000 ms and must be detected by 6000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (CrashKnown, Vec<String>) {
-        let mut checker = CrashKnown::new(patience());
+        let mut checker = CrashKnown::new(time_limits());
         let mut all: Vec<(u64, Fact)> = (0..3).map(|host| (0, started(host))).collect();
         for host in 0..3 {
             let others = (0..3).filter(|&about| about != host);
-            all.extend(others.map(|about| (100, believed(host, about, State::Alive))));
+            all.extend(others.map(|about| (100, member_changed(host, about, State::Alive))));
         }
         all.extend(history);
         all.sort_by_key(|(ms, _)| *ms);
-        let wrong = judge(&mut checker, all);
-        (checker, wrong)
+        let violations = run_checker(&mut checker, all);
+        (checker, violations)
     }
 
     fn down(host: u32) -> Fact {
-        believed(host, 2, State::Down)
+        member_changed(host, 2, State::Down)
     }
 
     fn crash_and(more: impl IntoIterator<Item = (u64, Fact)>) -> Vec<(u64, Fact)> {
         [(5000, stopped(2)), (20_000, Fact::Ended)].into_iter().chain(more).collect()
     }
 
-    fn wrong(more: impl IntoIterator<Item = (u64, Fact)>) -> usize {
+    fn violations(more: impl IntoIterator<Item = (u64, Fact)>) -> usize {
         check(crash_and(more)).1.len()
     }
 
     #[test]
-    fn all_observers_detect_the_crash() {
-        let suspect = believed(0, 2, State::Suspect);
-        let (checker, wrong) = check(crash_and([(5300, suspect), (5500, down(0)), (6000, down(1))]));
-        assert!(wrong.is_empty(), "{wrong:?}");
+    fn a_crash_detected_by_all_observers_in_time_passes() {
+        let suspect = member_changed(0, 2, State::Suspect);
+        let (checker, violations) = check(crash_and([(5300, suspect), (5500, down(0)), (6000, down(1))]));
+        assert!(violations.is_empty(), "{violations:?}");
         let ms = |ms| Some(Duration::from_millis(ms));
         let detection =
             Detection { killed: true, first_suspect: ms(300), first_down: ms(500), all_down: ms(1000) };
         assert_eq!(checker.detections(), [detection]);
-        assert_eq!(looked_at(&checker, "crashes and goodbyes judged"), 1);
-        assert_eq!(looked_at(&checker, "observers that had to detect them"), 2);
+        assert_eq!(coverage(&checker, "crashes and goodbyes judged"), 1);
+        assert_eq!(coverage(&checker, "observers that had to detect them"), 2);
     }
 
     #[test]
-    fn an_observer_misses_the_crash_or_is_late() {
-        assert_eq!(wrong([(5500, down(0))]), 1);
+    fn a_missed_or_late_detection_is_a_violation() {
+        assert_eq!(violations([(5500, down(0))]), 1);
         assert_eq!(
-            wrong([(5500, down(0)), (5500, believed(1, 2, State::Suspect))]),
+            violations([(5500, down(0)), (5500, member_changed(1, 2, State::Suspect))]),
             1,
             "suspects it for ever"
         );
@@ -314,69 +327,74 @@ mod tests {
     }
 
     #[test]
-    fn a_goodbye_is_known_too() {
+    fn a_clean_shutdown_must_be_detected_too() {
         let left = || (5000, Fact::Stopped { host: Host(2), how: Stop::Clean });
-        let (checker, wrong) = check(vec![left(), (9000, Fact::Ended)]);
-        assert_eq!((wrong.len(), checker.detections().len()), (1, 0));
-        let known =
-            vec![(4900, believed(0, 2, State::Stopped)), left(), (5100, reaped(1, 2)), (9000, Fact::Ended)];
+        let (checker, violations) = check(vec![left(), (9000, Fact::Ended)]);
+        assert_eq!((violations.len(), checker.detections().len()), (1, 0));
+        let known = vec![
+            (4900, member_changed(0, 2, State::Stopped)),
+            left(),
+            (5100, member_removed(1, 2)),
+            (9000, Fact::Ended),
+        ];
         assert_eq!(check(known).1.len(), 0);
     }
 
     #[test]
     fn an_observer_that_already_had_it_down_need_not_report_it_again() {
-        assert_eq!(wrong([(4000, down(0)), (5500, down(1))]), 0);
-        let suspect = (4500, believed(0, 2, State::Suspect));
+        assert_eq!(violations([(4000, down(0)), (5500, down(1))]), 0);
+        let suspect = (4500, member_changed(0, 2, State::Suspect));
         assert_eq!(
-            wrong([(4000, down(0)), suspect, (5500, down(1))]),
+            violations([(4000, down(0)), suspect, (5500, down(1))]),
             0,
             "down by silence, and then a rumour"
         );
     }
 
     #[test]
-    fn an_observer_that_does_not_run_all_the_time_is_excused() {
-        assert_eq!(wrong([(5500, down(0)), (5900, paused(1)), (5901, resumed(1))]), 0);
-        assert_eq!(wrong([(5500, down(0)), (4000, paused(1)), (5100, resumed(1))]), 0);
-        assert_eq!(wrong([(5500, down(0)), (5900, stopped(1)), (5901, started(1))]), 0);
-        assert_eq!(wrong([(5500, down(0)), (4000, paused(1)), (4001, resumed(1))]), 1);
-        assert_eq!(wrong([(5500, down(0)), (5900, started(1))]), 0, "its end was not seen");
-        assert_eq!(wrong([(5500, down(0)), (6001, paused(1))]), 1);
+    fn a_paused_or_restarted_observer_is_exempt() {
+        assert_eq!(violations([(5500, down(0)), (5900, paused(1)), (5901, resumed(1))]), 0);
+        assert_eq!(violations([(5500, down(0)), (4000, paused(1)), (5100, resumed(1))]), 0);
+        assert_eq!(violations([(5500, down(0)), (5900, stopped(1)), (5901, started(1))]), 0);
+        assert_eq!(violations([(5500, down(0)), (4000, paused(1)), (4001, resumed(1))]), 1);
+        assert_eq!(violations([(5500, down(0)), (5900, started(1))]), 0, "its end was not seen");
+        assert_eq!(violations([(5500, down(0)), (6001, paused(1))]), 1);
     }
 
     #[test]
-    fn a_cut_excuses_all() {
-        assert_eq!(wrong([(4000, cut(0, 1)), (4500, mended(0, 1))]), 0);
-        assert_eq!(wrong([(4000, cut(0, 1)), (4499, mended(0, 1))]), 1);
-        assert_eq!(wrong([(6000, cut(0, 1))]), 0);
-        assert_eq!(wrong([(6001, cut(0, 1))]), 1);
+    fn a_recent_cut_exempts_all_observers() {
+        assert_eq!(violations([(4000, cut(0, 1)), (4500, restored(0, 1))]), 0);
+        assert_eq!(violations([(4000, cut(0, 1)), (4499, restored(0, 1))]), 1);
+        assert_eq!(violations([(6000, cut(0, 1))]), 0);
+        assert_eq!(violations([(6001, cut(0, 1))]), 1);
     }
 
     #[test]
-    fn a_host_that_returns_in_time_is_not_judged() {
-        assert_eq!(wrong([(5900, started(2))]), 0);
-        assert_eq!(wrong([(6001, started(2))]), 1);
-        let again = [(5900, started(2)), (5950, believed(0, 2, State::Alive)), (5990, stopped(2))];
-        assert_eq!(wrong(again), 1, "and crashes again: host 0 must learn of that");
+    fn a_crash_with_a_quick_restart_need_not_be_detected() {
+        assert_eq!(violations([(5900, started(2))]), 0);
+        assert_eq!(violations([(6001, started(2))]), 1);
+        let again = [(5900, started(2)), (5950, member_changed(0, 2, State::Alive)), (5990, stopped(2))];
+        assert_eq!(violations(again), 1, "and crashes again: host 0 must learn of that");
     }
 
     #[test]
-    fn a_view_at_the_end() {
+    fn final_views_must_match_the_running_hosts() {
         let known = || [(5500, down(0)), (5500, down(1)), (7500, Fact::Healed), (8000, Fact::Meshed)];
-        let look =
-            |ms, host, about, state| wrong(known().into_iter().chain([(ms, believes(host, about, state))]));
-        assert_eq!(look(9000, 0, 2, Some(State::Down)), 0);
-        assert_eq!(look(9000, 0, 2, None), 0);
-        assert_eq!(look(9000, 0, 2, Some(State::Suspect)), 1);
-        assert_eq!(look(9000, 0, 2, Some(State::Alive)), 1);
-        assert_eq!(look(9000, 0, 1, Some(State::Alive)), 0);
-        assert_eq!(look(9000, 0, 1, Some(State::Suspect)), 0, "a question, not an answer");
+        let check_belief = |ms, host, about, state| {
+            violations(known().into_iter().chain([(ms, member_snapshot(host, about, state))]))
+        };
+        assert_eq!(check_belief(9000, 0, 2, Some(State::Down)), 0);
+        assert_eq!(check_belief(9000, 0, 2, None), 0);
+        assert_eq!(check_belief(9000, 0, 2, Some(State::Suspect)), 1);
+        assert_eq!(check_belief(9000, 0, 2, Some(State::Alive)), 1);
+        assert_eq!(check_belief(9000, 0, 1, Some(State::Alive)), 0);
+        assert_eq!(check_belief(9000, 0, 1, Some(State::Suspect)), 0, "a question, not an answer");
         for state in [None, Some(State::Down), Some(State::Stopped)] {
-            assert_eq!(look(9000, 0, 1, state), 1);
-            assert_eq!(look(9000, 0, 0, state), 0, "of itself");
-            assert_eq!(look(7000, 0, 1, state), 0, "before they have met");
+            assert_eq!(check_belief(9000, 0, 1, state), 1);
+            assert_eq!(check_belief(9000, 0, 0, state), 0, "of itself");
+            assert_eq!(check_belief(7000, 0, 1, state), 0, "before they have met");
         }
-        let still_alive = (5800, believes(0, 2, Some(State::Alive)));
-        assert_eq!(wrong(known().into_iter().chain([still_alive])), 0, "not gone for long");
+        let still_alive = (5800, member_snapshot(0, 2, Some(State::Alive)));
+        assert_eq!(violations(known().into_iter().chain([still_alive])), 0, "not gone for long");
     }
 }

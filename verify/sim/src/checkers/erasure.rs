@@ -5,13 +5,13 @@
 //! The rule covers register values and set elements without a lease.
 
 use super::Checker;
-use crate::observation::{Fact, Host, Lost, Observation};
+use crate::observation::{Fact, Host, LostWrite, Observation};
 use std::collections::BTreeSet;
 
 /// Compares what each commit erases with what its host has saved, in runs with hostile members.
 #[derive(Debug, Default)]
 pub struct Erasure {
-    saved: BTreeSet<(Host, Lost)>,
+    saved: BTreeSet<(Host, LostWrite)>,
     erased: u64,
 }
 
@@ -20,18 +20,19 @@ impl Checker for Erasure {
         "erasure"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let Fact::Erased { host, erased, saved } = &observation.fact else { return };
         self.erased += erased.len() as u64;
         self.saved.extend(saved.iter().map(|saved| (*host, saved.clone())));
         for lost in erased {
-            if !self.saved.contains(&(*host, Lost { request: None, ..lost.clone() })) {
-                wrong.push(format!("{host} has erased {:?} of {} without saving it", lost.value, lost.key));
+            if !self.saved.contains(&(*host, LostWrite { request: None, ..lost.clone() })) {
+                violations
+                    .push(format!("{host} has erased {:?} of {} without saving it", lost.value, lost.key));
             }
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("values erased without an entry", self.erased)]
     }
 }
@@ -46,7 +47,7 @@ mod tests {
         for (key, value, violations) in [("a", "1", 0), ("a", "2", 1), ("b", "1", 1)] {
             let (erased, saved) = (vec![lost("a", "1", Some(7))], vec![lost(key, value, None)]);
             let history = [Fact::Erased { host: Host(0), erased, saved }];
-            assert_eq!(judge_untimed(&mut Erasure::default(), history).len(), violations);
+            assert_eq!(run_checker_untimed(&mut Erasure::default(), history).len(), violations);
         }
     }
 }

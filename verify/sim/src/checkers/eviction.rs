@@ -21,34 +21,34 @@ impl Checker for Eviction {
         "eviction"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let Eviction { running, known } = self;
         match observation.fact {
             Fact::Started { host } => _ = running.insert(host),
             Fact::Stopped { host, .. } => _ = running.remove(&host),
             Fact::Evicted { host, about } => _ = known.insert((host, about)),
             Fact::Damaged { host, how: Some(_), .. } => known.retain(|(member, _)| *member != host),
-            Fact::Heard { host, from } if known.contains(&(host, from)) => {
-                wrong.push(format!("{host} handles a frame of {from} after its eviction"));
+            Fact::HostileFrame { host, from } if known.contains(&(host, from)) => {
+                violations.push(format!("{host} handles a frame of {from} after its eviction"));
             }
-            Fact::Believed { host, about, state: State::Alive, .. }
-            | Fact::Believes { host, about, state: Some(State::Alive) }
+            Fact::MemberChanged { host, about, state: State::Alive, .. }
+            | Fact::MemberSnapshot { host, about, state: Some(State::Alive) }
                 if known.contains(&(host, about)) =>
             {
-                wrong.push(format!("{host} shows {about} as alive after its eviction"));
+                violations.push(format!("{host} shows {about} as alive after its eviction"));
             }
             Fact::Ended => {
                 let evicted = known.iter().filter(|(host, _)| running.contains(host));
                 for about in evicted.map(|(_, about)| *about).collect::<BTreeSet<_>>() {
                     let unaware = running.iter().filter(|host| !known.contains(&(**host, about)));
-                    wrong.extend(unaware.map(|host| format!("{host} lacks the eviction of {about}")));
+                    violations.extend(unaware.map(|host| format!("{host} lacks the eviction of {about}")));
                 }
             }
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("evictions stored", self.known.len() as u64)]
     }
 }
@@ -64,21 +64,21 @@ mod tests {
 
     fn violations<const N: usize>(facts: [Fact; N]) -> usize {
         let history = [started(0), started(1), evicted(0)].into_iter().chain(facts);
-        let (mut checker, mut wrong) = (Eviction::default(), Vec::new());
-        history.for_each(|fact| checker.observe(&at(0, fact), &mut wrong));
-        wrong.len()
+        let (mut checker, mut violations) = (Eviction::default(), Vec::new());
+        history.for_each(|fact| checker.observe(&at(0, fact), &mut violations));
+        violations.len()
     }
 
     #[test]
-    fn an_evicted_node_stays_out() {
-        let heard = |host| Fact::Heard { host: Host(host), from: Host(2) };
-        assert_eq!(violations([heard(1), damaged(0, []), heard(0)]), 0);
-        assert_eq!(violations([stopped(0), started(0), heard(0)]), 1);
-        assert_eq!(violations([believed(0, 2, State::Alive)]), 1);
+    fn accepting_an_evicted_node_is_a_violation() {
+        let frame_at = |host| Fact::HostileFrame { host: Host(host), from: Host(2) };
+        assert_eq!(violations([frame_at(1), damaged(0, []), frame_at(0)]), 0);
+        assert_eq!(violations([stopped(0), started(0), frame_at(0)]), 1);
+        assert_eq!(violations([member_changed(0, 2, State::Alive)]), 1);
     }
 
     #[test]
-    fn all_running_members_know_at_the_end() {
+    fn every_running_member_must_know_an_eviction_at_the_end() {
         assert_eq!(violations([evicted(1), Fact::Ended]), 0);
         assert_eq!(violations([Fact::Ended]), 1);
     }

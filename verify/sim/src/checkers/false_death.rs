@@ -9,11 +9,11 @@
 //! - the observer or the member is or recently was paused, or its process recently started or ended, so that the
 //!   verdict refers to the previous process. A stall covered by the member's advertised stall time is no excuse.
 //!
-//! "Recently" means within [`Patience::aftermath`](super::Patience::aftermath). Suspicions are counted, but are no
+//! "Recently" means within [`TimeLimits::grace_period`](super::Patience::aftermath). Suspicions are counted, but are no
 //! violations.
 
 use super::Checker;
-use super::excuses::Excuses;
+use super::exemptions::Exemptions;
 use crate::observation::{Fact, Observation};
 use chinwag_membership::State;
 use std::time::Duration;
@@ -21,28 +21,28 @@ use std::time::Duration;
 /// Compares death verdicts with the running hosts.
 #[derive(Debug)]
 pub struct FalseDeath {
-    excuses: Excuses,
+    exemptions: Exemptions,
     deaths: u64,
-    excused: u64,
-    unexcused: u64,
+    exempted: u64,
+    unexplained: u64,
     suspicions: u64,
 }
 
 impl FalseDeath {
-    /// `aftermath` is how long after a fault it still excuses.
-    pub fn new(aftermath: Duration) -> Self {
-        let excuses = Excuses::new(aftermath);
-        FalseDeath { excuses, deaths: 0, excused: 0, unexcused: 0, suspicions: 0 }
+    /// `grace_period` is how long after a fault it still excuses.
+    pub fn new(grace_period: Duration) -> Self {
+        let exemptions = Exemptions::new(grace_period);
+        FalseDeath { exemptions, deaths: 0, exempted: 0, unexplained: 0, suspicions: 0 }
     }
 
     /// Number of false deaths, per observer, that a fault excuses.
-    pub fn excused(&self) -> u64 {
-        self.excused
+    pub fn exempted(&self) -> u64 {
+        self.exempted
     }
 
     /// Number of false deaths without an excuse: violations.
-    pub fn unexcused(&self) -> u64 {
-        self.unexcused
+    pub fn unexplained(&self) -> u64 {
+        self.unexplained
     }
 
     /// Number of suspicions of running members, per observer.
@@ -56,23 +56,23 @@ impl Checker for FalseDeath {
         "false-death"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
-        self.excuses.observe(observation);
-        let Fact::Believed { host, about, state, unverified, .. } = observation.fact else { return };
-        let runs = self.excuses.faults.runs(about);
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        self.exemptions.observe(observation);
+        let Fact::MemberChanged { host, about, state, unverified, .. } = observation.fact else { return };
+        let is_running = self.exemptions.faults.is_running(about);
         match state {
-            State::Suspect => self.suspicions += u64::from(runs),
+            State::Suspect => self.suspicions += u64::from(is_running),
             State::Down => {
                 self.deaths += 1;
-                if !runs {
+                if !is_running {
                     return;
                 }
-                let is_excused = self.excuses.excuse(observation.at, host, about, unverified);
-                if is_excused {
-                    self.excused += 1;
+                let is_exempt = self.exemptions.exempts(observation.at, host, about, unverified);
+                if is_exempt {
+                    self.exempted += 1;
                 } else {
-                    self.unexcused += 1;
-                    wrong.push(format!(
+                    self.unexplained += 1;
+                    violations.push(format!(
                         "{host} declared {about} down, but it runs, and no recent fault explains it"
                     ));
                 }
@@ -81,11 +81,11 @@ impl Checker for FalseDeath {
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("death verdicts", self.deaths),
-            ("deaths of running members, excused", self.excused),
-            ("pauses that must be tolerated", self.excuses.forgivable()),
+            ("deaths of running members, excused", self.exempted),
+            ("pauses that must be tolerated", self.exemptions.tolerated_pauses()),
             ("suspicions of running members", self.suspicions),
         ]
     }
@@ -97,60 +97,60 @@ mod tests {
     use super::*;
 
     fn down() -> Fact {
-        believed(0, 1, State::Down)
+        member_changed(0, 1, State::Down)
     }
 
     /// Two hosts that run since 0 ms; the aftermath is 500 ms.
     fn check(history: Vec<(u64, Fact)>) -> (FalseDeath, usize) {
-        let mut checker = FalseDeath::new(patience().aftermath);
+        let mut checker = FalseDeath::new(time_limits().grace_period);
         let started = [(0, started(0)), (0, started(1)), (0, started(2))];
-        let wrong = judge(&mut checker, started.into_iter().chain(history));
-        assert_eq!(wrong.len() as u64, checker.unexcused());
-        (checker, wrong.len())
+        let violations = run_checker(&mut checker, started.into_iter().chain(history));
+        assert_eq!(violations.len() as u64, checker.unexplained());
+        (checker, violations.len())
     }
 
-    fn wrong(history: Vec<(u64, Fact)>) -> usize {
+    fn violations(history: Vec<(u64, Fact)>) -> usize {
         check(history).1
     }
 
     #[test]
     fn true_deaths_are_accepted_and_suspicions_counted() {
-        let suspect = believed(0, 1, State::Suspect);
+        let suspect = member_changed(0, 1, State::Suspect);
         let history = vec![(600, suspect.clone()), (700, stopped(1)), (2000, suspect), (3000, down())];
-        let (checker, wrong) = check(history);
-        assert_eq!((wrong, checker.false_suspicions(), checker.excused()), (0, 1, 0));
-        assert_eq!(looked_at(&checker, "death verdicts"), 1);
+        let (checker, violations) = check(history);
+        assert_eq!((violations, checker.false_suspicions(), checker.exempted()), (0, 1, 0));
+        assert_eq!(coverage(&checker, "death verdicts"), 1);
     }
 
     #[test]
-    fn a_running_host_is_declared_down() {
-        assert_eq!(wrong(vec![(501, down())]), 1);
-        assert_eq!(wrong(vec![(501, paused(2)), (502, down())]), 1, "a third one's pause is no excuse");
+    fn declaring_a_running_host_down_is_a_violation() {
+        assert_eq!(violations(vec![(501, down())]), 1);
+        assert_eq!(violations(vec![(501, paused(2)), (502, down())]), 1, "a third one's pause is no excuse");
     }
 
     #[test]
-    fn cuts_to_two_hosts_excuse_until_their_aftermath_is_over() {
+    fn cuts_to_two_hosts_exempt_a_false_death_for_the_grace_period() {
         let cuts = |ms| {
             let history =
-                vec![(600, cut(1, 2)), (600, cut(0, 1)), (9000, mended(1, 2)), (9000, mended(0, 1))];
-            wrong(history.into_iter().chain([(ms, down())]).collect())
+                vec![(600, cut(1, 2)), (600, cut(0, 1)), (9000, restored(1, 2)), (9000, restored(0, 1))];
+            violations(history.into_iter().chain([(ms, down())]).collect())
         };
         assert_eq!(cuts(8000), 0);
         assert_eq!(cuts(9500), 0);
         assert_eq!(cuts(9501), 1);
-        assert_eq!(wrong(vec![(600, cut(1, 2)), (9000, down())]), 1, "all but one can reach it");
+        assert_eq!(violations(vec![(600, cut(1, 2)), (9000, down())]), 1, "all but one can reach it");
     }
 
     #[test]
-    fn a_pause_or_another_process_excuses_until_its_aftermath_is_over() {
+    fn a_pause_or_restart_exempts_a_false_death_for_the_grace_period() {
         for host in [0, 1] {
-            assert_eq!(wrong(vec![(600, paused(host)), (9000, down())]), 0);
+            assert_eq!(violations(vec![(600, paused(host)), (9000, down())]), 0);
             let resumed = |ms| vec![(600, paused(host)), (9000, resumed(host)), (ms, down())];
-            assert_eq!(wrong(resumed(9500)), 0);
-            assert_eq!(wrong(resumed(9501)), 1);
+            assert_eq!(violations(resumed(9500)), 0);
+            assert_eq!(violations(resumed(9501)), 1);
             let restarted = |ms| vec![(600, stopped(host)), (9000, started(host)), (ms, down())];
-            assert_eq!(wrong(restarted(9500)), 0);
-            assert_eq!(wrong(restarted(9501)), 1);
+            assert_eq!(violations(restarted(9500)), 0);
+            assert_eq!(violations(restarted(9501)), 1);
         }
     }
 }

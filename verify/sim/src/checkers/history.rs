@@ -1,16 +1,16 @@
 //! Handwritten histories for the checkers' tests.
 
-use super::{Checker, Patience};
-use crate::observation::{Answer, Damage, Fact, Host, Lost, Observation, Request, Stop};
+use super::{Checker, TimeLimits};
+use crate::observation::{Answer, Damage, Fact, Host, LostWrite, Observation, Request, Stop};
 use chinwag_base::{Generation, Incarnation, Key, Moment, ReplicaId, Value};
 use chinwag_crdt::{ChangeKind, Dot, Hlc, Kind, Op, Read, Sibling};
 use chinwag_membership::State;
 use std::time::Duration;
 
 /// One second for every limit, and half a second for the aftermath.
-pub(crate) fn patience() -> Patience {
+pub(crate) fn time_limits() -> TimeLimits {
     let second = Duration::from_secs(1);
-    Patience { crash_known: second, meshed: second, converged: second, aftermath: second / 2 }
+    TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second / 2 }
 }
 
 pub(crate) fn at(ms: u64, fact: Fact) -> Observation {
@@ -18,26 +18,26 @@ pub(crate) fn at(ms: u64, fact: Fact) -> Observation {
 }
 
 /// Passes a history with times in milliseconds to a checker.
-pub(crate) fn judge(
+pub(crate) fn run_checker(
     checker: &mut dyn Checker,
     history: impl IntoIterator<Item = (u64, Fact)>,
 ) -> Vec<String> {
-    let mut wrong = Vec::new();
-    history.into_iter().for_each(|(ms, fact)| checker.observe(&at(ms, fact), &mut wrong));
-    wrong
+    let mut violations = Vec::new();
+    history.into_iter().for_each(|(ms, fact)| checker.observe(&at(ms, fact), &mut violations));
+    violations
 }
 
 /// Passes a history without times to a checker.
-pub(crate) fn judge_untimed(
+pub(crate) fn run_checker_untimed(
     checker: &mut dyn Checker,
     history: impl IntoIterator<Item = Fact>,
 ) -> Vec<String> {
-    judge(checker, history.into_iter().enumerate().map(|(n, fact)| (n as u64, fact)))
+    run_checker(checker, history.into_iter().enumerate().map(|(n, fact)| (n as u64, fact)))
 }
 
 /// One of the checker's counts.
-pub(crate) fn looked_at(checker: &dyn Checker, name: &str) -> u64 {
-    let all = checker.looked_at();
+pub(crate) fn coverage(checker: &dyn Checker, name: &str) -> u64 {
+    let all = checker.coverage();
     all.iter().find(|(it, _)| *it == name).unwrap_or_else(|| panic!("no {name} among {all:?}")).1
 }
 
@@ -93,57 +93,57 @@ pub(crate) fn cut(from: u32, to: u32) -> Fact {
     Fact::Cut { from: Host(from), to: Host(to) }
 }
 
-pub(crate) fn mended(from: u32, to: u32) -> Fact {
-    Fact::Mended { from: Host(from), to: Host(to) }
+pub(crate) fn restored(from: u32, to: u32) -> Fact {
+    Fact::Restored { from: Host(from), to: Host(to) }
 }
 
-pub(crate) fn damaged(host: u32, lost: impl Into<Vec<Lost>>) -> Fact {
+pub(crate) fn damaged(host: u32, lost: impl Into<Vec<LostWrite>>) -> Fact {
     Fact::Damaged { host: Host(host), how: Some(Damage::Wiped), lost: lost.into() }
 }
 
-pub(crate) fn lost(k: &str, v: &str, request: Option<u64>) -> Lost {
-    Lost { key: key(k), value: Some(value(v)), request: request.map(Request) }
+pub(crate) fn lost(k: &str, v: &str, request: Option<u64>) -> LostWrite {
+    LostWrite { key: key(k), value: Some(value(v)), request: request.map(Request) }
 }
 
-pub(crate) fn lost_request(k: &str, request: u64) -> Lost {
-    Lost { key: key(k), value: None, request: Some(Request(request)) }
+pub(crate) fn lost_request(k: &str, request: u64) -> LostWrite {
+    LostWrite { key: key(k), value: None, request: Some(Request(request)) }
 }
 
 pub(crate) fn asked<const N: usize>(request: u64, host: u32, ops: [Op; N]) -> Fact {
-    Fact::Asked { request: Request(request), host: Host(host), ops: ops.into() }
+    Fact::WriteRequested { request: Request(request), host: Host(host), ops: ops.into() }
 }
 
 pub(crate) fn written(request: u64) -> Fact {
     let answer = Answer::Written { holders: 1, durable_on: 1, met: true };
-    Fact::Answered { request: Request(request), answer }
+    Fact::WriteAnswered { request: Request(request), answer }
 }
 
 pub(crate) fn refused(request: u64) -> Fact {
-    Fact::Answered { request: Request(request), answer: Answer::Refused }
+    Fact::WriteAnswered { request: Request(request), answer: Answer::Refused }
 }
 
 pub(crate) fn applied(host: u32, k: &str, what: ChangeKind, local: bool) -> Fact {
     Fact::Applied { host: Host(host), key: key(k), what, local }
 }
 
-pub(crate) fn was_set(v: &str, was: &[&str]) -> ChangeKind {
+pub(crate) fn set_change(v: &str, was: &[&str]) -> ChangeKind {
     ChangeKind::Set { value: value(v), was: values(was), concurrent: false, shown: true }
 }
 
-pub(crate) fn was_deleted(was: &[&str]) -> ChangeKind {
+pub(crate) fn delete_change(was: &[&str]) -> ChangeKind {
     ChangeKind::Deleted { kind: Kind::Register, was: values(was), survives: false }
 }
 
-pub(crate) fn was_added(v: &str) -> ChangeKind {
+pub(crate) fn add_change(v: &str) -> ChangeKind {
     ChangeKind::Added { element: value(v) }
 }
 
-pub(crate) fn was_removed(v: &str) -> ChangeKind {
+pub(crate) fn remove_change(v: &str) -> ChangeKind {
     ChangeKind::Removed { element: value(v) }
 }
 
 pub(crate) fn shown(host: u32, k: &str, read: Option<Read>) -> Fact {
-    Fact::Shown { host: Host(host), key: key(k), read }
+    Fact::KeyRead { host: Host(host), key: key(k), read }
 }
 
 /// A read of a register with these values; `None` if there are none.
@@ -161,12 +161,12 @@ pub(crate) fn elements(texts: &[&str]) -> Option<Read> {
 }
 
 /// A belief about process life 1 at incarnation 0.
-pub(crate) fn believed(host: u32, about: u32, state: State) -> Fact {
-    believed_at(host, about, state, Some((1, 0)))
+pub(crate) fn member_changed(host: u32, about: u32, state: State) -> Fact {
+    member_changed_at(host, about, state, Some((1, 0)))
 }
 
-pub(crate) fn believed_at(host: u32, about: u32, state: State, version: Option<(u64, u64)>) -> Fact {
-    Fact::Believed {
+pub(crate) fn member_changed_at(host: u32, about: u32, state: State, version: Option<(u64, u64)>) -> Fact {
+    Fact::MemberChanged {
         host: Host(host),
         about: Host(about),
         state,
@@ -176,10 +176,10 @@ pub(crate) fn believed_at(host: u32, about: u32, state: State, version: Option<(
     }
 }
 
-pub(crate) fn believes(host: u32, about: u32, state: Option<State>) -> Fact {
-    Fact::Believes { host: Host(host), about: Host(about), state }
+pub(crate) fn member_snapshot(host: u32, about: u32, state: Option<State>) -> Fact {
+    Fact::MemberSnapshot { host: Host(host), about: Host(about), state }
 }
 
-pub(crate) fn reaped(host: u32, about: u32) -> Fact {
-    Fact::Reaped { host: Host(host), about: Host(about) }
+pub(crate) fn member_removed(host: u32, about: u32) -> Fact {
+    Fact::MemberRemoved { host: Host(host), about: Host(about) }
 }

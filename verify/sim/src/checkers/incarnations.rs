@@ -39,7 +39,7 @@ impl Checker for Incarnations {
         "incarnations"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         match &observation.fact {
             // A new process recovers the state that its predecessor had stored, which may be older.
             Fact::Started { host } => {
@@ -49,7 +49,7 @@ impl Checker for Incarnations {
             }
             // A guest that is admitted again is restored from its last record, as at a start.
             Fact::GuestEnded { host, about } => *self.slot(*host, *about) = None,
-            Fact::Believed { host, about, state, generation, incarnation, unverified } => {
+            Fact::MemberChanged { host, about, state, generation, incarnation, unverified } => {
                 let slot = self.slot(*host, *about);
                 let Some(last) = *slot else {
                     // Without an incarnation there is nothing to compare yet.
@@ -70,14 +70,14 @@ impl Checker for Incarnations {
                 *slot = Some(next.after(&last));
                 self.compared += 1;
                 if !next.may_follow(&last) {
-                    wrong.push(format!("{host}'s belief about {about} went from {last} back to {next}"));
+                    violations.push(format!("{host}'s belief about {about} went from {last} back to {next}"));
                 }
             }
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("beliefs compared", self.compared)]
     }
 }
@@ -130,100 +130,111 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    fn wrong(history: impl IntoIterator<Item = Fact>) -> usize {
-        judge_untimed(&mut Incarnations::default(), history).len()
+    fn violations(history: impl IntoIterator<Item = Fact>) -> usize {
+        run_checker_untimed(&mut Incarnations::default(), history).len()
     }
 
-    fn says(state: State, generation: u64, incarnation: u64) -> Fact {
-        believed_at(0, 1, state, Some((generation, incarnation)))
+    fn belief(state: State, generation: u64, incarnation: u64) -> Fact {
+        member_changed_at(0, 1, state, Some((generation, incarnation)))
     }
 
     /// A belief in the form in which events of suspicion and death report it.
     fn at_incarnation(state: State, number: u64, unverified: bool) -> Fact {
         let incarnation = Some(Incarnation::new(number));
-        Fact::Believed { host: Host(0), about: Host(1), state, generation: None, incarnation, unverified }
+        Fact::MemberChanged {
+            host: Host(0),
+            about: Host(1),
+            state,
+            generation: None,
+            incarnation,
+            unverified,
+        }
     }
 
     #[test]
-    fn beliefs_rise() {
+    fn increasing_versions_pass() {
         let history = [
-            says(State::Alive, 1, 0),
+            belief(State::Alive, 1, 0),
             at_incarnation(State::Suspect, 0, false),
-            says(State::Alive, 1, 1),
+            belief(State::Alive, 1, 1),
             at_incarnation(State::Suspect, 1, false),
             at_incarnation(State::Down, 1, false),
-            says(State::Alive, 2, 0),
-            believed_at(0, 1, State::Stopped, None),
-            says(State::Alive, 3, 0),
+            belief(State::Alive, 2, 0),
+            member_changed_at(0, 1, State::Stopped, None),
+            belief(State::Alive, 3, 0),
         ];
         let mut checker = Incarnations::default();
-        assert_eq!(judge_untimed(&mut checker, history).len(), 0);
-        assert_eq!(checker.looked_at(), [("beliefs compared", 7)]);
+        assert_eq!(run_checker_untimed(&mut checker, history).len(), 0);
+        assert_eq!(checker.coverage(), [("beliefs compared", 7)]);
     }
 
     #[test]
-    fn a_generation_or_an_incarnation_falls() {
-        assert_eq!(wrong([says(State::Alive, 2, 0), says(State::Alive, 1, 9)]), 1);
-        assert_eq!(wrong([says(State::Alive, 1, 3), says(State::Down, 1, 2)]), 1);
-        assert_eq!(wrong([says(State::Alive, 1, 3), at_incarnation(State::Suspect, 2, false)]), 1);
+    fn a_decreasing_generation_or_incarnation_is_a_violation() {
+        assert_eq!(violations([belief(State::Alive, 2, 0), belief(State::Alive, 1, 9)]), 1);
+        assert_eq!(violations([belief(State::Alive, 1, 3), belief(State::Down, 1, 2)]), 1);
+        assert_eq!(violations([belief(State::Alive, 1, 3), at_incarnation(State::Suspect, 2, false)]), 1);
     }
 
     #[test]
-    fn a_state_falls_at_one_incarnation() {
-        assert_eq!(wrong([says(State::Suspect, 1, 0), says(State::Alive, 1, 0)]), 1);
-        assert_eq!(wrong([says(State::Down, 1, 0), says(State::Suspect, 1, 0)]), 1);
+    fn a_lower_state_at_the_same_incarnation_is_a_violation() {
+        assert_eq!(violations([belief(State::Suspect, 1, 0), belief(State::Alive, 1, 0)]), 1);
+        assert_eq!(violations([belief(State::Down, 1, 0), belief(State::Suspect, 1, 0)]), 1);
         assert_eq!(
-            wrong([
-                says(State::Alive, 1, 0),
+            violations([
+                belief(State::Alive, 1, 0),
                 at_incarnation(State::Down, 0, false),
-                says(State::Alive, 1, 0)
+                belief(State::Alive, 1, 0)
             ]),
             1
         );
         assert_eq!(
-            wrong([
-                says(State::Alive, 1, 0),
-                believed_at(0, 1, State::Stopped, None),
-                says(State::Alive, 1, 0)
+            violations([
+                belief(State::Alive, 1, 0),
+                member_changed_at(0, 1, State::Stopped, None),
+                belief(State::Alive, 1, 0)
             ]),
             1
         );
     }
 
     #[test]
-    fn a_reaped_member_comes_back_as_it_was() {
+    fn a_removed_member_needs_a_higher_incarnation_to_return() {
         let history = |incarnation| {
             [
-                says(State::Alive, 1, 0),
-                says(State::Down, 1, 0),
-                reaped(0, 1),
-                says(State::Alive, 1, incarnation),
+                belief(State::Alive, 1, 0),
+                belief(State::Down, 1, 0),
+                member_removed(0, 1),
+                belief(State::Alive, 1, incarnation),
             ]
         };
-        assert_eq!(wrong(history(0)), 1);
-        assert_eq!(wrong(history(1)), 0);
+        assert_eq!(violations(history(0)), 1);
+        assert_eq!(violations(history(1)), 0);
     }
 
     #[test]
-    fn down_by_silence_alone_is_taken_back() {
-        let silent = || [says(State::Alive, 1, 0), at_incarnation(State::Down, 0, true)].into_iter();
-        let alive = || says(State::Alive, 1, 0);
-        assert_eq!(wrong(silent().chain([alive()])), 0);
-        assert_eq!(wrong(silent().chain([at_incarnation(State::Suspect, 0, false), alive()])), 0);
+    fn an_unverified_down_may_be_withdrawn() {
+        let silent = || [belief(State::Alive, 1, 0), at_incarnation(State::Down, 0, true)].into_iter();
+        let alive = || belief(State::Alive, 1, 0);
+        assert_eq!(violations(silent().chain([alive()])), 0);
+        assert_eq!(violations(silent().chain([at_incarnation(State::Suspect, 0, false), alive()])), 0);
         assert_eq!(
-            wrong(silent().chain([at_incarnation(State::Down, 0, false), alive()])),
+            violations(silent().chain([at_incarnation(State::Down, 0, false), alive()])),
             1,
             "verified since"
         );
         assert_eq!(
-            wrong([says(State::Alive, 1, 5)].into_iter().chain([at_incarnation(State::Down, 4, true)])),
+            violations([belief(State::Alive, 1, 5)].into_iter().chain([at_incarnation(
+                State::Down,
+                4,
+                true
+            )])),
             1
         );
     }
 
     #[test]
-    fn a_new_process_begins_anew() {
-        assert_eq!(wrong([says(State::Alive, 2, 0), started(0), says(State::Alive, 1, 0)]), 0);
-        assert_eq!(wrong([says(State::Alive, 2, 0), started(1), says(State::Alive, 1, 0)]), 1);
+    fn a_restarted_observer_may_have_older_beliefs() {
+        assert_eq!(violations([belief(State::Alive, 2, 0), started(0), belief(State::Alive, 1, 0)]), 0);
+        assert_eq!(violations([belief(State::Alive, 2, 0), started(1), belief(State::Alive, 1, 0)]), 1);
     }
 }

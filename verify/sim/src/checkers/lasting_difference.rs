@@ -18,7 +18,7 @@ pub struct LastingDifference {
     differences: BTreeMap<(Host, Host), Difference>,
     /// The pairs that the observer's process has reported.
     reported: BTreeSet<(Host, Host)>,
-    judged: u64,
+    checked: u64,
 }
 
 #[derive(Debug)]
@@ -33,11 +33,11 @@ impl Checker for LastingDifference {
         "lasting-difference"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
         match observation.fact {
             Fact::Started { host } => self.reported.retain(|(observer, _)| *observer != host),
-            Fact::Skipped { .. } => self.differences.clear(),
+            Fact::TimeSkipped { .. } => self.differences.clear(),
             Fact::DifferenceReported { host, peer } => _ = self.reported.insert((host, peer)),
             Fact::Differs { host, peer, states } => {
                 let new = || Difference { states, since: now, seen: now };
@@ -47,9 +47,9 @@ impl Checker for LastingDifference {
                 }
                 let due = difference.since + REPORTED_WITHIN;
                 if std::mem::replace(&mut difference.seen, now) < due && due <= now {
-                    self.judged += 1;
+                    self.checked += 1;
                     if !self.reported.contains(&(host, peer)) {
-                        wrong.push(format!(
+                        violations.push(format!(
                             "{host} has differed from {peer} for {REPORTED_WITHIN:?} without a report"
                         ));
                     }
@@ -59,8 +59,8 @@ impl Checker for LastingDifference {
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
-        vec![("lasting differences", self.judged)]
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
+        vec![("lasting differences", self.checked)]
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
         let (host, peer) = HOSTS;
         let differs = |s| (s * 1_000, Fact::Differs { host, peer, states: Digest::of("", &[states(s)]) });
         let history = (0..50).map(differs).chain([(50_000, other)]).chain((50..100).map(differs));
-        judge(&mut LastingDifference::default(), history).len()
+        run_checker(&mut LastingDifference::default(), history).len()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! All client requests and their outcome: shared by the checkers that compare writes with reads.
 
-use crate::observation::{Answer, Fact, Host, Lost, Observation, Request};
+use crate::observation::{Answer, Fact, Host, LostWrite, Observation, Request};
 use chinwag_base::{Key, Moment, Value};
 use chinwag_crdt::Op;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum RequestStatus {
     /// No answer: it may or may not have taken effect.
     Open,
     /// It was acknowledged.
@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) host: Host,
     pub(super) at: Moment,
     pub(super) ops: Arc<[Op]>,
-    pub(super) fate: Fate,
+    pub(super) status: RequestStatus,
     /// Per operation, whether it is lost; empty if none is.
     lost: Vec<bool>,
 }
@@ -57,19 +57,21 @@ impl Ledger {
 
     pub(super) fn observe(&mut self, observation: &Observation) {
         match &observation.fact {
-            Fact::Asked { request, host, ops } => self.ask(*request, *host, ops, observation.at),
-            Fact::Answered { request, answer } => {
+            Fact::WriteRequested { request, host, ops } => {
+                self.add_request(*request, *host, ops, observation.at)
+            }
+            Fact::WriteAnswered { request, answer } => {
                 if let Some(entry) = self.requests.get_mut(request) {
                     let is_refused = matches!(answer, Answer::Refused);
-                    entry.fate = if is_refused { Fate::Refused } else { Fate::Written };
+                    entry.status = if is_refused { RequestStatus::Refused } else { RequestStatus::Written };
                 }
             }
-            Fact::Damaged { lost, .. } => lost.iter().for_each(|lost| self.lose(lost)),
+            Fact::Damaged { lost, .. } => lost.iter().for_each(|lost| self.mark_lost(lost)),
             _ => {}
         }
     }
 
-    fn ask(&mut self, request: Request, host: Host, ops: &Arc<[Op]>, at: Moment) {
+    fn add_request(&mut self, request: Request, host: Host, ops: &Arc<[Op]>, at: Moment) {
         let mut is_ours = false;
         for (index, op) in ops.iter().enumerate() {
             if op.key().namespace() == self.namespace {
@@ -78,13 +80,13 @@ impl Ledger {
             }
         }
         if is_ours {
-            let entry = Entry { host, at, ops: ops.clone(), fate: Fate::Open, lost: Vec::new() };
+            let entry = Entry { host, at, ops: ops.clone(), status: RequestStatus::Open, lost: Vec::new() };
             self.requests.insert(request, entry);
         }
     }
 
     /// A loss without a request id may refer to any matching operation on its key.
-    fn lose(&mut self, lost: &Lost) {
+    fn mark_lost(&mut self, lost: &LostWrite) {
         let ids = match (lost.request, self.by_key.get(&lost.key)) {
             (Some(request), _) => {
                 let ops = self.requests.get(&request).map_or(0, |entry| entry.ops.len());
@@ -124,10 +126,10 @@ impl Ledger {
     }
 
     pub(super) fn certainty(&self, id: OpId) -> Certainty {
-        match self.requests.get(&id.0).map(|entry| entry.fate) {
-            None | Some(Fate::Refused) => Certainty::Not,
-            Some(Fate::Written) if !self.is_lost(id) => Certainty::Sure,
-            Some(Fate::Written | Fate::Open) => Certainty::Maybe,
+        match self.requests.get(&id.0).map(|entry| entry.status) {
+            None | Some(RequestStatus::Refused) => Certainty::Not,
+            Some(RequestStatus::Written) if !self.is_lost(id) => Certainty::Sure,
+            Some(RequestStatus::Written | RequestStatus::Open) => Certainty::Maybe,
         }
     }
 }
@@ -146,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_open_until_answered_and_maybe_once_lost() {
+    fn an_unanswered_or_lost_write_is_uncertain() {
         let mut ledger = Ledger::new("reg");
         let feed = |ledger: &mut Ledger, fact| ledger.observe(&at(0, fact));
         feed(&mut ledger, asked(1, 0, [set("reg/a", "x"), add("set/a", "y"), set("reg/b", "z")]));

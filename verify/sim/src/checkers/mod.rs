@@ -3,8 +3,8 @@
 //! Each checker has tests with a history that violates its rule. In addition, the mutants in `verify/sim/tests` break one rule
 //! of a core each, and a checker must detect every one of them.
 
-mod bits;
-mod excuses;
+mod bit_set;
+mod exemptions;
 mod faults;
 mod ledger;
 mod reads;
@@ -73,16 +73,16 @@ pub trait Checker: Any {
     /// The checker's name.
     fn name(&self) -> &'static str;
 
-    /// Handles the next observation. Violations are pushed to `wrong`.
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>);
+    /// Handles the next observation. Violations are pushed to `violations`.
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>);
 
     /// What the checker has examined: names and counts. A run in which all are zero proves nothing.
-    fn looked_at(&self) -> Vec<(&'static str, u64)>;
+    fn coverage(&self) -> Vec<(&'static str, u64)>;
 }
 
 /// Time limits for a run, derived from its plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Patience {
+pub struct TimeLimits {
     /// From a crash until every running, undisturbed host has detected it.
     pub crash_known: Duration,
     /// From [`Healed`](crate::observation::Fact::Healed) until [`Meshed`](crate::observation::Fact::Meshed).
@@ -90,11 +90,11 @@ pub struct Patience {
     /// From `Meshed` until all digests are equal: three anti-entropy rounds plus the transfer time of the data.
     pub converged: Duration,
     /// How long after a cut or a pause an accusation may still be its consequence.
-    pub aftermath: Duration,
+    pub grace_period: Duration,
 }
 
 /// All checkers.
-pub fn all(patience: Patience) -> Checkers {
+pub fn all(time_limits: TimeLimits) -> Checkers {
     Checkers::new(vec![
         Box::new(Acknowledged::default()),
         Box::new(Authorship::default()),
@@ -103,11 +103,11 @@ pub fn all(patience: Patience) -> Checkers {
         Box::new(SetFull::default()),
         Box::new(Resurrection::default()),
         Box::new(Counters::default()),
-        Box::new(Convergence::new(patience.clone())),
+        Box::new(Convergence::new(time_limits.clone())),
         Box::new(Tokens::default()),
         Box::new(Incarnations::default()),
-        Box::new(FalseDeath::new(patience.aftermath)),
-        Box::new(CrashKnown::new(patience)),
+        Box::new(FalseDeath::new(time_limits.grace_period)),
+        Box::new(CrashKnown::new(time_limits)),
         Box::new(Bounds::default()),
         Box::new(Records::default()),
         Box::new(Reach::default()),
@@ -134,10 +134,10 @@ impl Checkers {
 
     /// Passes an observation to all checkers.
     pub fn observe(&mut self, observation: &Observation) {
-        let mut wrong = Vec::new();
+        let mut violations = Vec::new();
         for checker in &mut self.all {
-            checker.observe(observation, &mut wrong);
-            for what in wrong.drain(..) {
+            checker.observe(observation, &mut violations);
+            for what in violations.drain(..) {
                 let of_this = self.violations.iter().filter(|v| v.checker == checker.name()).count();
                 if of_this < VIOLATIONS_MAX {
                     let at_ms = observation.at.since(Moment::ZERO).as_millis() as u64;
@@ -158,8 +158,8 @@ impl Checkers {
     }
 
     /// The counts of all checkers.
-    pub fn looked_at(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        self.all.iter().flat_map(|checker| checker.looked_at())
+    pub fn coverage(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        self.all.iter().flat_map(|checker| checker.coverage())
     }
 }
 
@@ -170,8 +170,8 @@ mod tests {
     use crate::observation::{Fact, Host};
 
     #[test]
-    fn each_checker_sees_all_and_has_names_of_its_own() {
-        let mut checkers = all(patience());
+    fn checkers_cap_their_violations_and_have_unique_names() {
+        let mut checkers = all(time_limits());
         for value in 0..200 {
             let measured =
                 Fact::Measured { host: Host(value), bound: "QUEUE_MAX", value: value.into(), max: 50 };
@@ -179,16 +179,16 @@ mod tests {
         }
         assert_eq!(checkers.violations().len(), VIOLATIONS_MAX);
         assert_eq!((checkers.violations()[0].checker, checkers.violations()[0].at_ms), ("bounds", 7));
-        assert!(checkers.looked_at().any(|it| it == ("sizes measured", 200)));
+        assert!(checkers.coverage().any(|it| it == ("sizes measured", 200)));
         let names: std::collections::BTreeSet<_> = checkers.all.iter().map(|it| it.name()).collect();
         assert_eq!(names.len(), checkers.all.len());
-        let counts: std::collections::BTreeSet<_> = checkers.looked_at().map(|(name, _)| name).collect();
-        assert_eq!(counts.len(), checkers.looked_at().count());
+        let counts: std::collections::BTreeSet<_> = checkers.coverage().map(|(name, _)| name).collect();
+        assert_eq!(counts.len(), checkers.coverage().count());
     }
 
     #[test]
     fn a_checker_is_found_by_its_type() {
-        let checkers = all(patience());
+        let checkers = all(time_limits());
         assert_eq!(checkers.get::<CrashKnown>().map(|it| it.detections().len()), Some(0));
         assert_eq!(checkers.get::<Convergence>().and_then(|it| it.converged_ms()), None);
         assert!(Checkers::new(Vec::new()).get::<FalseDeath>().is_none());

@@ -15,21 +15,21 @@ impl Checker for Reach {
         "reach"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
-        let Fact::Called { host, running, answered, unheard } = observation.fact else { return };
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        let Fact::ReachChecked { host, running, answered, unheard } = observation.fact else { return };
         self.calls += 1;
         self.answers += answered as u64;
         if answered != running {
-            wrong.push(format!("{answered} of {running} hosts answered a reach call of {host}"));
+            violations.push(format!("{answered} of {running} hosts answered a reach call of {host}"));
         }
         if unheard > 0 {
-            wrong.push(format!(
+            violations.push(format!(
                 "in a reach call of {host}, {unheard} pairs of running hosts did not hear each other"
             ));
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("reach calls", self.calls), ("answers to reach calls", self.answers)]
     }
 }
@@ -41,13 +41,14 @@ mod tests {
     use crate::observation::Host;
 
     #[test]
-    fn all_members_answer_and_hear_each_other() {
-        let called = |running, answered, unheard| Fact::Called { host: Host(0), running, answered, unheard };
-        let wrong = |fact| judge_untimed(&mut Reach::default(), [fact]).len();
-        assert_eq!(wrong(called(3, 3, 0)), 0);
-        assert_eq!(wrong(called(3, 2, 0)), 1);
-        assert_eq!(wrong(called(3, 4, 0)), 1, "one host doesn't answer");
-        assert_eq!(wrong(called(3, 3, 1)), 1);
-        assert_eq!(wrong(called(3, 2, 2)), 2);
+    fn a_missing_answer_or_unreachable_pair_is_a_violation() {
+        let called =
+            |running, answered, unheard| Fact::ReachChecked { host: Host(0), running, answered, unheard };
+        let violations = |fact| run_checker_untimed(&mut Reach::default(), [fact]).len();
+        assert_eq!(violations(called(3, 3, 0)), 0);
+        assert_eq!(violations(called(3, 2, 0)), 1);
+        assert_eq!(violations(called(3, 4, 0)), 1, "one host doesn't answer");
+        assert_eq!(violations(called(3, 3, 1)), 1);
+        assert_eq!(violations(called(3, 2, 2)), 2);
     }
 }

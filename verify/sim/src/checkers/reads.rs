@@ -1,7 +1,7 @@
 //! The last read of each key on each running host. Converged replicas show the same values, so each distinct read is
 //! stored and judged once.
 
-use crate::checkers::bits::Bits;
+use crate::checkers::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Key;
 use chinwag_crdt::Read;
@@ -12,18 +12,18 @@ use std::collections::BTreeMap;
 pub(super) struct LastReads {
     /// `None` for all namespaces.
     namespace: Option<&'static str>,
-    keys: BTreeMap<Key, Looks>,
-    running: Bits,
+    keys: BTreeMap<Key, KeyReads>,
+    running: BitSet,
 }
 
 /// A read (`None` if the key is absent) and the hosts that show it.
 pub(super) type Group<'a> = (Option<&'a Read>, Vec<Host>);
 
 #[derive(Debug, Default)]
-struct Looks {
+struct KeyReads {
     distinct: Vec<Option<Read>>,
     /// Per host, the index of its last read in `distinct`.
-    of: Vec<Option<u32>>,
+    by_host: Vec<Option<u32>>,
 }
 
 impl LastReads {
@@ -41,10 +41,10 @@ impl LastReads {
             }
             // Reads taken during the faults may be outdated.
             Fact::Healed => self.keys.clear(),
-            Fact::Shown { host, key, read } if self.namespace.is_none_or(|it| it == key.namespace()) => {
+            Fact::KeyRead { host, key, read } if self.namespace.is_none_or(|it| it == key.namespace()) => {
                 match self.keys.get_mut(key) {
-                    Some(looks) => looks.take(*host, read),
-                    None => self.keys.entry(key.clone()).or_default().take(*host, read),
+                    Some(reads) => reads.record(*host, read),
+                    None => self.keys.entry(key.clone()).or_default().record(*host, read),
                 }
             }
             _ => {}
@@ -53,12 +53,12 @@ impl LastReads {
 
     /// For each key: every distinct read, with the running hosts that show it.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, Vec<Group<'_>>)> {
-        self.keys.iter().map(|(key, looks)| {
+        self.keys.iter().map(|(key, reads)| {
             let mut groups: Vec<Group<'_>> =
-                looks.distinct.iter().map(|read| (read.as_ref(), Vec::new())).collect();
-            for (host, look) in looks.of.iter().enumerate() {
-                if let Some(look) = look.filter(|_| self.running.contains(host)) {
-                    groups[look as usize].1.push(Host(host as u32));
+                reads.distinct.iter().map(|read| (read.as_ref(), Vec::new())).collect();
+            for (host, index) in reads.by_host.iter().enumerate() {
+                if let Some(index) = index.filter(|_| self.running.contains(host)) {
+                    groups[index as usize].1.push(Host(host as u32));
                 }
             }
             groups.retain(|(_, hosts)| !hosts.is_empty());
@@ -67,24 +67,24 @@ impl LastReads {
     }
 }
 
-impl Looks {
-    fn take(&mut self, host: Host, read: &Option<Read>) {
+impl KeyReads {
+    fn record(&mut self, host: Host, read: &Option<Read>) {
         let known = self.distinct.iter().position(|it| it == read);
-        let look = known.unwrap_or_else(|| {
+        let index = known.unwrap_or_else(|| {
             self.distinct.push(read.clone());
             self.distinct.len() - 1
         });
-        if self.of.len() <= host.index() {
-            self.of.resize(host.index() + 1, None);
+        if self.by_host.len() <= host.index() {
+            self.by_host.resize(host.index() + 1, None);
         }
-        self.of[host.index()] = Some(look as u32);
+        self.by_host[host.index()] = Some(index as u32);
     }
 }
 
 /// Lists hosts for people: the first few by name, the rest as a count.
 pub(super) fn names(hosts: &[Host]) -> String {
     const NAMED_MAX: usize = 5;
-    let named: Vec<String> = hosts.iter().take(NAMED_MAX).map(Host::to_string).collect();
+    let named: Vec<String> = hosts.iter().record(NAMED_MAX).map(Host::to_string).collect();
     match hosts.len().saturating_sub(NAMED_MAX) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_look_counts_and_equal_ones_are_one() {
+    fn only_the_last_read_counts_and_equal_reads_are_grouped() {
         let mut reads = LastReads::of_namespace("count");
         for fact in [
             started(0),

@@ -8,7 +8,7 @@
 //! shows that element. Excused if a fault destroyed the last tombstone, or restored the record from a backup.
 
 use super::Checker;
-use super::bits::Bits;
+use super::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation, Request};
 use chinwag_base::{Key, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ pub struct Records {
     /// The keys of all deletes, and whether one of them is stored.
     deleted: BTreeMap<Key, bool>,
     is_healed: bool,
-    readers: Bits,
+    readers: BitSet,
     compared: u64,
     deletions: u64,
 }
@@ -39,13 +39,13 @@ impl Checker for Records {
         "records"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         match &observation.fact {
-            Fact::RecordAsked { request, key, element, .. } => {
+            Fact::RecordPutRequested { request, key, element, .. } => {
                 self.requests.insert(*request, (key.clone(), element.clone()));
                 self.elements.entry(key.clone()).or_default().entry(element.clone()).or_default();
             }
-            Fact::RecordDeleteAsked { request, key } => {
+            Fact::RecordDeleteRequested { request, key } => {
                 self.deletes.insert(*request, key.clone());
                 self.deleted.entry(key.clone()).or_default();
             }
@@ -72,14 +72,14 @@ impl Checker for Records {
                 }
             }
             Fact::Healed => self.is_healed = true,
-            Fact::RecordShown { host, key, elements } => {
-                self.judge(*host, key, elements.as_deref(), wrong);
+            Fact::RecordRead { host, key, elements } => {
+                self.check_read(*host, key, elements.as_deref(), violations);
             }
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("stored elements of records compared", self.compared),
             ("deleted records compared", self.deletions),
@@ -94,10 +94,10 @@ impl Records {
         self.elements.get_mut(key)?.get_mut(value)
     }
 
-    fn judge(&mut self, host: Host, key: &Key, shown: Option<&[Value]>, wrong: &mut Vec<String>) {
+    fn check_read(&mut self, host: Host, key: &Key, shown: Option<&[Value]>, violations: &mut Vec<String>) {
         let Some(shown) = shown else {
             if self.is_healed {
-                wrong.push(format!("the record {key} cannot be read through {host} after healing"));
+                violations.push(format!("the record {key} cannot be read through {host} after healing"));
             }
             return;
         };
@@ -105,7 +105,7 @@ impl Records {
         let none = BTreeMap::new();
         let elements = self.elements.get(key).unwrap_or(&none);
         for stray in shown.iter().filter(|element| !elements.contains_key(**element)) {
-            wrong.push(format!(
+            violations.push(format!(
                 "the record {key}, read through {host}, contains {stray:?}, which was never put"
             ));
         }
@@ -118,7 +118,7 @@ impl Records {
             if is_stored && elements.len() == 1 && elements.values().all(|it| !it.is_lost) {
                 self.deletions += 1;
                 if !shown.is_empty() {
-                    wrong.push(format!("the deleted record {key} is back, read through {host}"));
+                    violations.push(format!("the deleted record {key} is back, read through {host}"));
                 }
             }
             return;
@@ -126,7 +126,7 @@ impl Records {
         for (element, _) in elements.iter().filter(|(_, it)| it.is_stored && !it.is_lost) {
             self.compared += 1;
             if !shown.contains(element) {
-                wrong.push(format!("the record {key}, read through {host}, has lost {element:?}"));
+                violations.push(format!("the record {key}, read through {host}, has lost {element:?}"));
             }
         }
     }
@@ -138,7 +138,12 @@ mod tests {
     use super::*;
 
     fn put(request: u64, v: &str) -> Fact {
-        Fact::RecordAsked { request: Request(request), host: Host(0), key: key("rec"), element: value(v) }
+        Fact::RecordPutRequested {
+            request: Request(request),
+            host: Host(0),
+            key: key("rec"),
+            element: value(v),
+        }
     }
 
     fn stored(request: u64, stored: bool) -> Fact {
@@ -146,45 +151,52 @@ mod tests {
     }
 
     fn read(host: u32, elements: Option<&[&str]>) -> Fact {
-        Fact::RecordShown { host: Host(host), key: key("rec"), elements: elements.map(values) }
+        Fact::RecordRead { host: Host(host), key: key("rec"), elements: elements.map(values) }
     }
 
     /// `a` is stored, `b` isn't, `c` has no answer; then `more`.
-    fn wrong(more: impl IntoIterator<Item = Fact>) -> Vec<String> {
+    fn violations(more: impl IntoIterator<Item = Fact>) -> Vec<String> {
         let history = [put(1, "a"), put(2, "b"), put(3, "c"), stored(1, true), stored(2, false)];
-        judge_untimed(&mut Records::default(), history.into_iter().chain(more))
+        run_checker_untimed(&mut Records::default(), history.into_iter().chain(more))
     }
 
     #[test]
-    fn what_is_stored_is_read_everywhere() {
+    fn reading_all_stored_elements_passes() {
         let mut records = Records::default();
         let history =
             [put(1, "a"), stored(1, true), Fact::Healed, read(0, Some(&["a"])), read(1, Some(&["a"]))];
-        assert!(judge_untimed(&mut records, history).is_empty());
-        assert_eq!(looked_at(&records, "stored elements of records compared"), 2);
-        assert_eq!(wrong([Fact::Healed, read(0, Some(&["a", "b", "c"])), read(1, Some(&["a"]))]).len(), 0);
+        assert!(run_checker_untimed(&mut records, history).is_empty());
+        assert_eq!(coverage(&records, "stored elements of records compared"), 2);
+        assert_eq!(
+            violations([Fact::Healed, read(0, Some(&["a", "b", "c"])), read(1, Some(&["a"]))]).len(),
+            0
+        );
     }
 
     #[test]
-    fn a_stored_element_is_missing() {
-        assert_eq!(wrong([Fact::Healed, read(0, Some(&["a"])), read(1, Some(&["b", "c"]))]).len(), 1);
+    fn a_missing_stored_element_is_a_violation() {
+        assert_eq!(violations([Fact::Healed, read(0, Some(&["a"])), read(1, Some(&["b", "c"]))]).len(), 1);
     }
 
     #[test]
-    fn a_read_fails() {
-        assert_eq!(wrong([Fact::Healed, read(0, None)]).len(), 1);
-        assert_eq!(wrong([read(0, None), read(0, Some(&[]))]).len(), 0, "as it may, before all is healed");
+    fn a_failed_read_after_healing_is_a_violation() {
+        assert_eq!(violations([Fact::Healed, read(0, None)]).len(), 1);
+        assert_eq!(
+            violations([read(0, None), read(0, Some(&[]))]).len(),
+            0,
+            "as it may, before all is healed"
+        );
     }
 
     #[test]
-    fn an_unknown_element_is_read() {
-        assert_eq!(wrong([Fact::Healed, read(0, Some(&["a", "x"]))]).len(), 1);
-        assert_eq!(wrong([read(0, Some(&["x"]))]).len(), 1);
+    fn reading_an_unknown_element_is_a_violation() {
+        assert_eq!(violations([Fact::Healed, read(0, Some(&["a", "x"]))]).len(), 1);
+        assert_eq!(violations([read(0, Some(&["x"]))]).len(), 1);
     }
 
     #[test]
     fn a_lost_element_may_be_missing() {
-        let then = |lost| wrong([damaged(0, [lost]), Fact::Healed, read(0, Some(&[]))]).len();
+        let then = |lost| violations([damaged(0, [lost]), Fact::Healed, read(0, Some(&[]))]).len();
         assert_eq!(then(lost("rec", "a", None)), 0);
         assert_eq!(then(lost("rec", "a", Some(1))), 0);
         assert_eq!(then(lost("rec", "b", Some(2))), 1);
@@ -196,14 +208,14 @@ mod tests {
         let violations = |stored, between: Fact| {
             let (host, key) = (Host(0), key("rec/1"));
             let history = [
-                Fact::RecordAsked { request: Request(1), host, key: key.clone(), element: value("a") },
-                Fact::RecordDeleteAsked { request: Request(2), key: key.clone() },
+                Fact::RecordPutRequested { request: Request(1), host, key: key.clone(), element: value("a") },
+                Fact::RecordDeleteRequested { request: Request(2), key: key.clone() },
                 Fact::RecordAnswered { request: Request(2), stored },
                 between,
                 Fact::Healed,
-                Fact::RecordShown { host, key, elements: Some(values(&["a"])) },
+                Fact::RecordRead { host, key, elements: Some(values(&["a"])) },
             ];
-            judge_untimed(&mut Records::default(), history).len()
+            run_checker_untimed(&mut Records::default(), history).len()
         };
         assert_eq!(violations(true, started(1)), 1);
         assert_eq!(violations(false, started(1)), 0, "the delete may have had no effect");

@@ -3,7 +3,7 @@
 //! A write replaces what its origin had seen (Almeida et al. 2018, section 7.3), as reported by the origin's event.
 //! Events of other hosts aren't used: a host with a bug in replacing values would excuse itself.
 
-use super::ledger::{Certainty, Entry, Fate, Ledger, OpId};
+use super::ledger::{Certainty, Entry, Ledger, OpId, RequestStatus};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Moment, Value};
 use chinwag_crdt::{ChangeKind, Kind, Op};
@@ -39,7 +39,7 @@ enum Replacer {
 
 /// A write whose replaced values are unknown, because its process ended between commit and event.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Unseen {
+pub(super) struct UnobservedWrite {
     /// The value written; `None` for a delete.
     value: Option<Value>,
     /// End of its process, if it ended: the write can't have replaced anything requested later.
@@ -61,7 +61,7 @@ impl Registers {
     pub(super) fn observe(&mut self, observation: &Observation) {
         self.ledger.observe(observation);
         match &observation.fact {
-            Fact::Asked { request, ops, .. } => {
+            Fact::WriteRequested { request, ops, .. } => {
                 for (index, op) in ops.iter().enumerate() {
                     if let Op::Set { key, value } = op.bare()
                         && key.namespace() == "reg"
@@ -152,41 +152,42 @@ impl Registers {
     }
 
     /// The writes to a key whose replaced values are unknown.
-    pub(super) fn unseen(&self, key: &Key) -> Vec<Unseen> {
-        let mut unseen = Vec::new();
+    pub(super) fn unobserved(&self, key: &Key) -> Vec<UnobservedWrite> {
+        let mut unobserved = Vec::new();
         for &id in self.ledger.of_key(key) {
             let Some((op, entry)) = self.ledger.op(id) else { continue };
             let value = match op {
-                _ if entry.fate == Fate::Refused => continue,
+                _ if entry.status == RequestStatus::Refused => continue,
                 Op::Set { value, .. } if self.writes.get(value).is_some_and(|it| it.is_applied) => continue,
                 Op::Set { value, .. } => Some(value.clone()),
                 Op::Delete { .. }
-                    if entry.fate == Fate::Written && self.deleted.contains(&(key.clone(), entry.host)) =>
+                    if entry.status == RequestStatus::Written
+                        && self.deleted.contains(&(key.clone(), entry.host)) =>
                 {
                     continue;
                 }
                 Op::Delete { .. } => None,
                 _ => continue,
             };
-            unseen.push(Unseen { value, until: self.end_of(entry) });
+            unobserved.push(UnobservedWrite { value, until: self.end_of(entry) });
         }
-        unseen
+        unobserved
     }
 
     /// Whether one of these writes may have replaced a value.
     pub(super) fn may_have_replaced(
         &self,
-        unseen: &[Unseen],
+        unobserved: &[UnobservedWrite],
         value: &Value,
         shown: &BTreeSet<&Value>,
     ) -> bool {
         let asked = self.writes.get(value).and_then(|write| self.ledger.get(write.id.0)).map(|it| it.at);
-        unseen.iter().any(|by| {
+        unobserved.iter().any(|by| {
             let is_later = by.until.is_none_or(|until| asked.is_none_or(|asked| asked <= until));
             // A write that took effect is present, unless it was replaced itself.
             let took_effect = by.value.as_ref().is_none_or(|by| {
                 let is_replaced = self.writes.get(by).is_some_and(|write| !write.replaced_by.is_empty());
-                shown.contains(by) || is_replaced || unseen.len() > 1
+                shown.contains(by) || is_replaced || unobserved.len() > 1
             });
             is_later && took_effect && by.value.as_ref() != Some(value)
         })

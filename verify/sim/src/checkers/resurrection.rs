@@ -10,7 +10,7 @@
 //!   or deleted. Excused if that removal or write was only on a damaged disk.
 
 use super::Checker;
-use super::bits::Bits;
+use super::bit_set::BitSet;
 use super::ledger::{Certainty, Ledger};
 use super::reads::{LastReads, names};
 use super::registers::Registers;
@@ -27,7 +27,7 @@ pub struct Resurrection {
     numbers: FxHashMap<Key, FxHashMap<Value, usize>>,
     numbered: usize,
     /// Per host, the numbers of the values that it has seen removed.
-    gone: Vec<Bits>,
+    removed_values: Vec<BitSet>,
     registers: Registers,
     sets: Ledger,
     register_reads: LastReads,
@@ -41,7 +41,7 @@ impl Default for Resurrection {
         Resurrection {
             numbers: FxHashMap::default(),
             numbered: 0,
-            gone: Vec::new(),
+            removed_values: Vec::new(),
             registers: Registers::new(),
             sets: Ledger::new("set"),
             register_reads: LastReads::of_namespace("reg"),
@@ -57,45 +57,45 @@ impl Checker for Resurrection {
         "resurrection"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         self.registers.observe(observation);
         self.sets.observe(observation);
         self.register_reads.observe(observation);
         self.set_reads.observe(observation);
         match &observation.fact {
-            Fact::Applied { host, key, what, .. } => self.apply(*host, key, what, wrong),
-            Fact::Shown { host, key, read: Some(read) } => match read {
-                Read::Set(elements) => self.see(*host, key, elements.iter(), wrong),
+            Fact::Applied { host, key, what, .. } => self.apply(*host, key, what, violations),
+            Fact::KeyRead { host, key, read: Some(read) } => match read {
+                Read::Set(elements) => self.check_not_removed(*host, key, elements.iter(), violations),
                 Read::Register { siblings, .. } => {
-                    self.see(*host, key, siblings.iter().map(|it| &it.value), wrong);
+                    self.check_not_removed(*host, key, siblings.iter().map(|it| &it.value), violations);
                 }
                 Read::Counter(_) | Read::Flag | Read::Map(_) | Read::Conflict(_) => {}
             },
             Fact::Damaged { host, .. } => {
-                if let Some(gone) = self.gone.get_mut(host.index()) {
-                    gone.clear();
+                if let Some(removed_values) = self.removed_values.get_mut(host.index()) {
+                    removed_values.clear();
                 }
             }
-            Fact::Ended => self.conclude(wrong),
+            Fact::Ended => self.check_final_reads(violations),
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("removals observed", self.removals), ("removals compared", self.compared)]
     }
 }
 
 impl Resurrection {
-    fn apply(&mut self, host: Host, key: &Key, what: &ChangeKind, wrong: &mut Vec<String>) {
+    fn apply(&mut self, host: Host, key: &Key, what: &ChangeKind, violations: &mut Vec<String>) {
         match what {
             ChangeKind::Set { value, was, .. } => {
-                self.see(host, key, [value], wrong);
-                self.go(host, key, was);
+                self.check_not_removed(host, key, [value], violations);
+                self.mark_removed(host, key, was);
             }
-            ChangeKind::Added { element } => self.see(host, key, [element], wrong),
-            ChangeKind::Removed { element } => self.go(host, key, std::slice::from_ref(element)),
-            ChangeKind::Deleted { was, .. } => self.go(host, key, was),
+            ChangeKind::Added { element } => self.check_not_removed(host, key, [element], violations),
+            ChangeKind::Removed { element } => self.mark_removed(host, key, std::slice::from_ref(element)),
+            ChangeKind::Deleted { was, .. } => self.mark_removed(host, key, was),
             ChangeKind::Incremented { .. }
             | ChangeKind::Reset { .. }
             | ChangeKind::Enabled
@@ -103,37 +103,41 @@ impl Resurrection {
         }
     }
 
-    fn go(&mut self, host: Host, key: &Key, values: &[Value]) {
-        if self.gone.len() <= host.index() {
-            self.gone.resize(host.index() + 1, Bits::default());
+    fn mark_removed(&mut self, host: Host, key: &Key, values: &[Value]) {
+        if self.removed_values.len() <= host.index() {
+            self.removed_values.resize(host.index() + 1, BitSet::default());
         }
         let numbers = self.numbers.entry(key.clone()).or_default();
         for value in values {
             let number = *numbers.entry(value.clone()).or_insert(self.numbered);
             self.numbered = self.numbered.max(number + 1);
-            self.gone[host.index()].insert(number);
+            self.removed_values[host.index()].insert(number);
             self.removals += 1;
         }
     }
 
-    fn see<'a>(
+    fn check_not_removed<'a>(
         &self,
         host: Host,
         key: &Key,
         values: impl IntoIterator<Item = &'a Value>,
-        wrong: &mut Vec<String>,
+        violations: &mut Vec<String>,
     ) {
-        let Some(gone) = self.gone.get(host.index()).filter(|gone| !gone.is_empty()) else { return };
+        let Some(removed_values) =
+            self.removed_values.get(host.index()).filter(|removed_values| !removed_values.is_empty())
+        else {
+            return;
+        };
         let Some(numbers) = self.numbers.get(key) else { return };
         for value in values {
             let number = numbers.get(value);
-            if number.is_some_and(|&number| gone.contains(number)) {
-                wrong.push(format!("{value:?} of {key} is back at {host}, which had seen its removal"));
+            if number.is_some_and(|&number| removed_values.contains(number)) {
+                violations.push(format!("{value:?} of {key} is back at {host}, which had seen its removal"));
             }
         }
     }
 
-    fn conclude(&mut self, wrong: &mut Vec<String>) {
+    fn check_final_reads(&mut self, violations: &mut Vec<String>) {
         for (key, groups) in self.set_reads.iter() {
             let removed = removed(&self.sets, key);
             for (read, hosts) in groups {
@@ -141,21 +145,22 @@ impl Resurrection {
                 let Some(Read::Set(elements)) = read else { continue };
                 for element in elements.iter().filter(|element| removed.contains(element)) {
                     let hosts = names(&hosts);
-                    wrong.push(format!(
+                    violations.push(format!(
                         "{key} has {element:?} at {hosts}, although its removal was acknowledged"
                     ));
                 }
             }
         }
         for (key, groups) in self.register_reads.iter() {
-            let is_gone = |value: &&Value| self.registers.replaced(key, value) == Certainty::Sure;
-            let replaced: BTreeSet<&Value> = self.registers.values(key).filter(is_gone).collect();
+            let is_replaced = |value: &&Value| self.registers.replaced(key, value) == Certainty::Sure;
+            let replaced: BTreeSet<&Value> = self.registers.values(key).filter(is_replaced).collect();
             for (read, hosts) in groups {
                 self.compared += (replaced.len() * hosts.len()) as u64;
                 let Some(Read::Register { siblings, .. }) = read else { continue };
                 for value in siblings.iter().map(|it| &it.value).filter(|value| replaced.contains(value)) {
                     let hosts = names(&hosts);
-                    wrong.push(format!("{key} is {value:?} at {hosts}, although it was deleted or replaced"));
+                    violations
+                        .push(format!("{key} is {value:?} at {hosts}, although it was deleted or replaced"));
                 }
             }
         }
@@ -179,21 +184,21 @@ mod tests {
 
     const NONE: [String; 0] = [];
 
-    fn wrong(history: Vec<Fact>) -> Vec<String> {
+    fn violations(history: Vec<Fact>) -> Vec<String> {
         let mut checker = Resurrection::default();
-        let wrong = judge_untimed(&mut checker, [vec![started(0), started(1)], history].concat());
-        assert!(looked_at(&checker, "removals observed") > 0);
-        wrong
+        let violations = run_checker_untimed(&mut checker, [vec![started(0), started(1)], history].concat());
+        assert!(coverage(&checker, "removals observed") > 0);
+        violations
     }
 
     /// An element that was added and removed at host 0.
     fn element() -> Vec<Fact> {
         vec![
             asked(1, 0, [add("set/a", "x")]),
-            applied(0, "set/a", was_added("x"), true),
+            applied(0, "set/a", add_change("x"), true),
             written(1),
             asked(2, 0, [remove("set/a", "x")]),
-            applied(0, "set/a", was_removed("x"), true),
+            applied(0, "set/a", remove_change("x"), true),
             written(2),
         ]
     }
@@ -202,19 +207,19 @@ mod tests {
     fn values() -> Vec<Fact> {
         vec![
             asked(1, 0, [set("reg/a", "a")]),
-            applied(0, "reg/a", was_set("a", &[]), true),
+            applied(0, "reg/a", set_change("a", &[]), true),
             written(1),
             asked(2, 0, [set("reg/a", "b")]),
-            applied(0, "reg/a", was_set("b", &["a"]), true),
+            applied(0, "reg/a", set_change("b", &["a"]), true),
             written(2),
             asked(3, 0, [delete("reg/a")]),
-            applied(0, "reg/a", was_deleted(&["b"]), true),
+            applied(0, "reg/a", delete_change(&["b"]), true),
             written(3),
         ]
     }
 
     fn then(before: Vec<Fact>, more: impl IntoIterator<Item = Fact>) -> Vec<String> {
-        wrong(before.into_iter().chain(more).collect())
+        violations(before.into_iter().chain(more).collect())
     }
 
     #[test]
@@ -224,30 +229,30 @@ mod tests {
         assert_eq!(then(values(), end("reg/a")), NONE);
         // Another host may still add a value whose removal it hasn't seen, and the same value under another key is
         // unrelated.
-        assert_eq!(then(element(), [applied(1, "set/a", was_added("x"), false)]), NONE);
-        assert_eq!(then(element(), [applied(0, "set/b", was_added("x"), false)]), NONE);
+        assert_eq!(then(element(), [applied(1, "set/a", add_change("x"), false)]), NONE);
+        assert_eq!(then(element(), [applied(0, "set/b", add_change("x"), false)]), NONE);
     }
 
     #[test]
-    fn a_removed_value_is_applied_or_shown_again() {
-        assert_eq!(then(element(), [applied(0, "set/a", was_added("x"), false)]).len(), 1);
+    fn a_reappearing_removed_value_is_a_violation() {
+        assert_eq!(then(element(), [applied(0, "set/a", add_change("x"), false)]).len(), 1);
         assert_eq!(then(element(), [shown(0, "set/a", elements(&["x"]))]).len(), 1);
         for v in ["a", "b"] {
-            assert_eq!(then(values(), [applied(0, "reg/a", was_set(v, &[]), false)]).len(), 1);
+            assert_eq!(then(values(), [applied(0, "reg/a", set_change(v, &[]), false)]).len(), 1);
             assert_eq!(then(values(), [shown(0, "reg/a", register(&[v]))]).len(), 1);
         }
     }
 
     #[test]
-    fn a_restart_does_not_forget_but_a_damaged_disk_does() {
-        let again = || applied(0, "set/a", was_added("x"), false);
+    fn a_removed_value_may_reappear_after_disk_damage_but_not_after_a_restart() {
+        let again = || applied(0, "set/a", add_change("x"), false);
         assert_eq!(then(element(), [stopped(0), started(0), again()]).len(), 1);
         assert_eq!(then(element(), [stopped(0), damaged(0, []), started(0), again()]), NONE);
         assert_eq!(then(element(), [damaged(1, []), again()]).len(), 1, "another one's disk");
     }
 
     #[test]
-    fn a_value_with_an_acknowledged_removal_is_present_at_the_end() {
+    fn a_removed_value_in_a_final_read_is_a_violation() {
         let end = |k: &'static str, read| [shown(1, k, read), Fact::Ended];
         assert_eq!(then(element(), end("set/a", elements(&["x"]))).len(), 1);
         assert_eq!(then(values(), end("reg/a", register(&["a"]))).len(), 1);

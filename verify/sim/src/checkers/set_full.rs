@@ -8,7 +8,7 @@
 //! Whether a removed element may be present is decided by [`resurrection`](super::resurrection).
 
 use super::Checker;
-use super::ledger::{Fate, Ledger};
+use super::ledger::{Ledger, RequestStatus};
 use super::reads::{LastReads, names};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
@@ -31,7 +31,7 @@ pub struct SetFull {
 #[derive(Default)]
 struct Element {
     /// Its add was requested and not refused.
-    may_be: bool,
+    may_exist: bool,
     /// Its add was acknowledged and isn't lost.
     acknowledged: bool,
     /// Its add was only on a damaged disk.
@@ -52,28 +52,28 @@ impl Checker for SetFull {
         "set-full"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         self.ledger.observe(observation);
         self.reads.observe(observation);
         match &observation.fact {
             Fact::Applied { key, what: ChangeKind::Added { element }, .. } if key.namespace() == "set" => {
-                self.see(key, std::slice::from_ref(element));
+                self.mark_seen(key, std::slice::from_ref(element));
             }
-            Fact::Shown { key, read: Some(Read::Set(elements)), .. } if key.namespace() == "set" => {
-                self.see(key, elements);
+            Fact::KeyRead { key, read: Some(Read::Set(elements)), .. } if key.namespace() == "set" => {
+                self.mark_seen(key, elements);
             }
-            Fact::Ended => self.conclude(wrong),
+            Fact::Ended => self.check_final_reads(violations),
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("known elements", self.known), ("elements compared", self.compared)]
     }
 }
 
 impl SetFull {
-    fn see(&mut self, key: &Key, elements: &[Value]) {
+    fn mark_seen(&mut self, key: &Key, elements: &[Value]) {
         if !self.seen.contains_key(key) {
             self.seen.insert(key.clone(), FxHashSet::default());
         }
@@ -85,21 +85,21 @@ impl SetFull {
         }
     }
 
-    fn conclude(&mut self, wrong: &mut Vec<String>) {
+    fn check_final_reads(&mut self, violations: &mut Vec<String>) {
         let (mut known, mut compared) = (0, 0);
         for (key, groups) in self.reads.iter() {
             let elements = self.elements(key);
             let is_seen = |element: &Value| self.seen.get(key).is_some_and(|seen| seen.contains(element));
-            let must: Vec<&Value> = elements
+            let required: Vec<&Value> = elements
                 .iter()
-                .filter(|(element, it)| it.acknowledged || it.may_be && !it.lost && is_seen(element))
+                .filter(|(element, it)| it.acknowledged || it.may_exist && !it.lost && is_seen(element))
                 .filter(|(_, it)| !it.removed)
                 .map(|(&element, _)| element)
                 .collect();
-            known += must.len() as u64;
+            known += required.len() as u64;
             for (read, hosts) in groups {
-                compared += (must.len() * hosts.len()) as u64;
-                judge(key, read, &hosts, &elements, &must, wrong);
+                compared += (required.len() * hosts.len()) as u64;
+                check_read(key, read, &hosts, &elements, &required, violations);
             }
         }
         (self.known, self.compared) = (known, compared);
@@ -114,12 +114,12 @@ impl SetFull {
             match op {
                 Op::Add { element, .. } => {
                     let it = elements.entry(element).or_default();
-                    it.may_be |= entry.fate != Fate::Refused;
-                    it.acknowledged |= entry.fate == Fate::Written && !is_lost;
+                    it.may_exist |= entry.status != RequestStatus::Refused;
+                    it.acknowledged |= entry.status == RequestStatus::Written && !is_lost;
                     it.lost |= is_lost;
                 }
                 Op::Remove { element, .. } => {
-                    elements.entry(element).or_default().removed |= entry.fate != Fate::Refused;
+                    elements.entry(element).or_default().removed |= entry.status != RequestStatus::Refused;
                 }
                 _ => {}
             }
@@ -128,26 +128,26 @@ impl SetFull {
     }
 }
 
-fn judge(
+fn check_read(
     key: &Key,
     read: Option<&Read>,
     hosts: &[Host],
     elements: &BTreeMap<&Value, Element>,
-    must: &[&Value],
-    wrong: &mut Vec<String>,
+    required: &[&Value],
+    violations: &mut Vec<String>,
 ) {
     let shown: BTreeSet<&Value> = match read {
         None => BTreeSet::new(),
         Some(Read::Set(shown)) => shown.iter().collect(),
-        Some(other) => return wrong.push(format!("{key} is no set at {}, but {other:?}", names(hosts))),
+        Some(other) => return violations.push(format!("{key} is no set at {}, but {other:?}", names(hosts))),
     };
-    for element in must.iter().filter(|element| !shown.contains(*element)) {
-        wrong.push(format!("{key} has lost its element {element:?} at {}", names(hosts)));
+    for element in required.iter().filter(|element| !shown.contains(*element)) {
+        violations.push(format!("{key} has lost its element {element:?} at {}", names(hosts)));
     }
     for element in shown {
-        if !elements.get(element).is_some_and(|it| it.may_be) {
+        if !elements.get(element).is_some_and(|it| it.may_exist) {
             let what = "which was never requested, or was refused";
-            wrong.push(format!("{key} has the element {element:?} at {}, {what}", names(hosts)));
+            violations.push(format!("{key} has the element {element:?} at {}, {what}", names(hosts)));
         }
     }
 }
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     /// Four adds (acknowledged, unanswered, refused, acknowledged and removed), then `more`, then a read on one host.
-    fn wrong(more: Vec<Fact>, at_last: Option<Read>) -> Vec<String> {
+    fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
             started(0),
             started(1),
@@ -172,51 +172,51 @@ mod tests {
             asked(5, 1, [remove("set/a", "removed")]),
         ];
         history.extend(more);
-        history.extend([shown(0, "set/a", at_last), Fact::Ended]);
+        history.extend([shown(0, "set/a", final_read), Fact::Ended]);
         let mut checker = SetFull::default();
-        let wrong = judge_untimed(&mut checker, history);
-        assert!(looked_at(&checker, "elements compared") >= 1);
-        wrong
+        let violations = run_checker_untimed(&mut checker, history);
+        assert!(coverage(&checker, "elements compared") >= 1);
+        violations
     }
 
     #[test]
-    fn known_elements_are_present() {
+    fn showing_all_known_elements_passes() {
         let none: [String; 0] = [];
-        assert_eq!(wrong(vec![], elements(&["acked", "other"])), none);
-        assert_eq!(wrong(vec![], elements(&["acked", "open", "other", "removed"])), none);
-        let seen = || vec![applied(1, "set/a", was_added("open"), false)];
-        assert_eq!(wrong(seen(), elements(&["acked", "open", "other"])), none);
+        assert_eq!(violations(vec![], elements(&["acked", "other"])), none);
+        assert_eq!(violations(vec![], elements(&["acked", "open", "other", "removed"])), none);
+        let seen = || vec![applied(1, "set/a", add_change("open"), false)];
+        assert_eq!(violations(seen(), elements(&["acked", "open", "other"])), none);
     }
 
     #[test]
-    fn an_acknowledged_element_is_missing() {
-        assert_eq!(wrong(vec![], elements(&["other"])).len(), 1);
-        assert_eq!(wrong(vec![], None).len(), 2);
+    fn a_missing_acknowledged_element_is_a_violation() {
+        assert_eq!(violations(vec![], elements(&["other"])).len(), 1);
+        assert_eq!(violations(vec![], None).len(), 2);
     }
 
     #[test]
-    fn an_element_that_was_seen_is_missing() {
-        let seen = vec![applied(1, "set/a", was_added("open"), false)];
-        assert_eq!(wrong(seen, elements(&["acked", "other"])).len(), 1);
+    fn a_missing_observed_element_is_a_violation() {
+        let seen = vec![applied(1, "set/a", add_change("open"), false)];
+        assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);
         let seen = vec![shown(1, "set/a", elements(&["acked", "open", "other"])), stopped(1)];
-        assert_eq!(wrong(seen, elements(&["acked", "other"])).len(), 1);
+        assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);
     }
 
     #[test]
     fn a_removed_or_lost_element_may_be_missing_but_not_one_whose_remove_was_refused() {
         let lost = vec![damaged(0, [lost("set/a", "acked", None)])];
-        assert_eq!(wrong(lost, elements(&["other"])).len(), 0);
-        assert_eq!(wrong(vec![refused(5)], elements(&["acked", "other"])).len(), 1);
+        assert_eq!(violations(lost, elements(&["other"])).len(), 0);
+        assert_eq!(violations(vec![refused(5)], elements(&["acked", "other"])).len(), 1);
     }
 
     #[test]
-    fn an_element_without_an_add_is_present() {
-        assert_eq!(wrong(vec![], elements(&["acked", "other", "stray"])).len(), 1);
-        assert_eq!(wrong(vec![], elements(&["acked", "other", "refused"])).len(), 1);
+    fn an_element_without_an_add_is_a_violation() {
+        assert_eq!(violations(vec![], elements(&["acked", "other", "stray"])).len(), 1);
+        assert_eq!(violations(vec![], elements(&["acked", "other", "refused"])).len(), 1);
     }
 
     #[test]
-    fn a_set_reads_as_a_set() {
-        assert_eq!(wrong(vec![], Some(Read::Counter(1))).len(), 1);
+    fn a_set_read_as_another_type_is_a_violation() {
+        assert_eq!(violations(vec![], Some(Read::Counter(1))).len(), 1);
     }
 }

@@ -26,37 +26,37 @@ impl Checker for Tokens {
         "tokens"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         match &observation.fact {
-            Fact::Asked { request, .. } => {
+            Fact::WriteRequested { request, .. } => {
                 self.open.insert(*request, self.damaged);
             }
             Fact::Damaged { .. } => self.damaged += 1,
-            Fact::Answered { request, answer } => {
+            Fact::WriteAnswered { request, answer } => {
                 let damaged = self.damaged - self.open.remove(request).unwrap_or(0);
                 if let Answer::Written { holders, durable_on, met } = *answer {
                     self.written += 1;
                     self.met += u64::from(met);
-                    let told = if met { holders.max(1) } else { 1 };
-                    if durable_on + damaged < told {
+                    let reported = if met { holders.max(1) } else { 1 };
+                    if durable_on + damaged < reported {
                         let Request(number) = request;
-                        wrong.push(format!(
-                            "request {number} is on {durable_on} disks, but {told} were reported"
+                        violations.push(format!(
+                            "request {number} is on {durable_on} disks, but {reported} were reported"
                         ));
                     }
                 }
             }
-            Fact::Awaited { host, request: Request(number), told: true, holds } => {
+            Fact::TokenAwaited { host, request: Request(number), is_reported: true, holds } => {
                 self.awaited += 1;
                 if !holds {
-                    wrong.push(format!("{host} reports request {number} as visible, but it isn't"));
+                    violations.push(format!("{host} reports request {number} as visible, but it isn't"));
                 }
             }
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("writes checked on disks", self.written),
             ("waits for holders that succeeded", self.met),
@@ -73,11 +73,11 @@ mod tests {
 
     fn answered(request: u64, holders: usize, durable_on: usize, met: bool) -> Fact {
         let answer = Answer::Written { holders, durable_on, met };
-        Fact::Answered { request: Request(request), answer }
+        Fact::WriteAnswered { request: Request(request), answer }
     }
 
-    fn wrong(history: impl IntoIterator<Item = Fact>) -> usize {
-        judge_untimed(&mut Tokens::default(), history).len()
+    fn violations(history: impl IntoIterator<Item = Fact>) -> usize {
+        run_checker_untimed(&mut Tokens::default(), history).len()
     }
 
     fn ask() -> Fact {
@@ -86,33 +86,42 @@ mod tests {
 
     #[test]
     fn reported_holders_have_the_write() {
-        assert_eq!(wrong([ask(), answered(1, 3, 3, true)]), 0);
-        assert_eq!(wrong([ask(), answered(1, 3, 5, true)]), 0);
-        assert_eq!(wrong([ask(), answered(1, 3, 1, false)]), 0, "an unsuccessful wait is reported as such");
-        assert_eq!(wrong([ask(), refused(1)]), 0);
+        assert_eq!(violations([ask(), answered(1, 3, 3, true)]), 0);
+        assert_eq!(violations([ask(), answered(1, 3, 5, true)]), 0);
+        assert_eq!(
+            violations([ask(), answered(1, 3, 1, false)]),
+            0,
+            "an unsuccessful wait is reported as such"
+        );
+        assert_eq!(violations([ask(), refused(1)]), 0);
     }
 
     #[test]
-    fn too_few_disks_have_it() {
-        assert_eq!(wrong([ask(), answered(1, 3, 2, true)]), 1);
-        assert_eq!(wrong([ask(), answered(1, 0, 0, true)]), 1);
-        assert_eq!(wrong([ask(), answered(1, 3, 0, false)]), 1);
+    fn reporting_more_holders_than_disks_is_a_violation() {
+        assert_eq!(violations([ask(), answered(1, 3, 2, true)]), 1);
+        assert_eq!(violations([ask(), answered(1, 0, 0, true)]), 1);
+        assert_eq!(violations([ask(), answered(1, 3, 0, false)]), 1);
     }
 
     #[test]
-    fn a_disk_that_was_damaged_meanwhile_excuses_one() {
-        assert_eq!(wrong([ask(), damaged(1, []), answered(1, 3, 2, true)]), 0);
-        assert_eq!(wrong([ask(), damaged(1, []), answered(1, 3, 1, true)]), 1);
-        assert_eq!(wrong([damaged(1, []), ask(), answered(1, 3, 2, true)]), 1, "before it was asked");
+    fn a_disk_damaged_during_the_wait_counts_as_a_holder() {
+        assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 2, true)]), 0);
+        assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 1, true)]), 1);
+        assert_eq!(violations([damaged(1, []), ask(), answered(1, 3, 2, true)]), 1, "before it was asked");
     }
 
     #[test]
-    fn a_token_is_reported_visible_and_is_not() {
-        let awaited = |told, holds| Fact::Awaited { host: Host(1), request: Request(1), told, holds };
-        assert_eq!(wrong([awaited(true, true), awaited(false, false), awaited(false, true)]), 0);
-        assert_eq!(wrong([awaited(true, false)]), 1);
+    fn reporting_an_invisible_write_as_visible_is_a_violation() {
+        let awaited = |is_reported, holds| Fact::TokenAwaited {
+            host: Host(1),
+            request: Request(1),
+            is_reported,
+            holds,
+        };
+        assert_eq!(violations([awaited(true, true), awaited(false, false), awaited(false, true)]), 0);
+        assert_eq!(violations([awaited(true, false)]), 1);
         let mut tokens = Tokens::default();
-        judge_untimed(&mut tokens, [ask(), answered(1, 2, 2, true), awaited(true, true)]);
-        assert_eq!(tokens.looked_at().iter().map(|it| it.1).collect::<Vec<_>>(), [1, 1, 1]);
+        run_checker_untimed(&mut tokens, [ask(), answered(1, 2, 2, true), awaited(true, true)]);
+        assert_eq!(tokens.coverage().iter().map(|it| it.1).collect::<Vec<_>>(), [1, 1, 1]);
     }
 }

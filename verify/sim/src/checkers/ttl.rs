@@ -28,11 +28,11 @@ impl Checker for Ttl {
         "ttl"
     }
 
-    fn observe(&mut self, observation: &Observation, wrong: &mut Vec<String>) {
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at + self.skipped;
         match &observation.fact {
-            Fact::Skipped { time } => self.skipped += *time,
-            Fact::Asked { ops, .. } => {
+            Fact::TimeSkipped { time } => self.skipped += *time,
+            Fact::WriteRequested { ops, .. } => {
                 for op in ops.iter().filter(|op| op.key().namespace() == NAMESPACE) {
                     if let Op::Leased { term: Term::Ms(ms), .. } = op {
                         self.ends.insert(op.key().clone(), now + Duration::from_millis(*ms));
@@ -44,18 +44,18 @@ impl Checker for Ttl {
                 self.expiries += 1;
                 // Wall clocks count whole milliseconds.
                 if now + Duration::from_millis(1) < *end {
-                    wrong
+                    violations
                         .push(format!("{host} deletes {key} {:?} before its ttl has passed", end.since(now)));
                 }
             }
-            Fact::Kept { host, key } if self.ends.contains_key(key) => {
-                wrong.push(format!("{host} still stores {key}, long after its ttl has passed"));
+            Fact::TtlValueLeft { host, key } if self.ends.contains_key(key) => {
+                violations.push(format!("{host} still stores {key}, long after its ttl has passed"));
             }
             _ => {}
         }
     }
 
-    fn looked_at(&self) -> Vec<(&'static str, u64)> {
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![("values with a ttl", self.ends.len() as u64), ("expiries", self.expiries)]
     }
 }
@@ -68,7 +68,7 @@ mod tests {
 
     fn violations<const N: usize>(history: [(u64, Fact); N]) -> usize {
         let lend = Op::Leased { term: Term::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
-        judge(&mut Ttl::default(), [(1_000, asked(1, 0, [lend]))].into_iter().chain(history)).len()
+        run_checker(&mut Ttl::default(), [(1_000, asked(1, 0, [lend]))].into_iter().chain(history)).len()
     }
 
     fn expired() -> Fact {
@@ -80,13 +80,13 @@ mod tests {
         assert_eq!(violations([(6_000, expired())]), 0);
         assert_eq!(violations([(5_900, expired())]), 1);
         assert_eq!(
-            violations([(2_000, Fact::Skipped { time: Duration::from_secs(4) }), (2_000, expired())]),
+            violations([(2_000, Fact::TimeSkipped { time: Duration::from_secs(4) }), (2_000, expired())]),
             0
         );
     }
 
     #[test]
-    fn no_value_is_left_at_the_end() {
-        assert_eq!(violations([(9_000, Fact::Kept { host: Host(1), key: key("ttl/1") })]), 1);
+    fn an_expired_value_left_at_the_end_is_a_violation() {
+        assert_eq!(violations([(9_000, Fact::TtlValueLeft { host: Host(1), key: key("ttl/1") })]), 1);
     }
 }

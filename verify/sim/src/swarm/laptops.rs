@@ -1,8 +1,8 @@
 //! Draws the life of laptops into a plan: shutdowns, absence, wrong clocks, backups, and changes of the membership.
 
-use super::{BEGIN_MS, Fate, NOT_EMPTY};
+use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, Guest, Newcomer, Plan, WaitFor, Wish};
+use crate::plan::{Action, Guest, Newcomer, Plan, PlannedOp, WaitFor};
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -14,7 +14,7 @@ const HOSTS_MAX: u32 = 12;
 /// Records that are put once and deleted have numbers from here on.
 const FIRST_DELETED_RECORD: u32 = 100;
 /// Long enough for a difference to be reported.
-const STANDSTILL_MS: u64 = 75_000;
+const LASTING_FULL_DISK_MS: u64 = 75_000;
 
 /// Adds some kinds of events to half of the plans, or as `wanted`. Uses a random stream of its own, so that other draws
 /// stay the same.
@@ -25,30 +25,30 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     if !wanted.unwrap_or(is_drawn) {
         return;
     }
-    let mut fate = Fate { rng: &mut rng, plan, begin_ms: BEGIN_MS };
+    let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
     // Newcomers are drawn first, so that they take part in the rest.
-    type AddSteps = fn(&mut Fate<'_>);
+    type AddSteps = fn(&mut PlanBuilder<'_>);
     let kinds: [(f64, AddSteps); 11] = [
-        (0.3, |fate| fate.newcomer(None)),
-        (0.3, |fate| fate.rejoin()),
-        (0.6, |fate| fate.shutdown()),
-        (0.3, |fate| fate.sleep()),
-        (0.5, |fate| fate.ttls()),
-        (0.3, |fate| fate.backup()),
-        (0.5, |fate| fate.deleted_records()),
-        (0.3, |fate| fate.promotion()),
-        (0.3, |fate| fate.guest()),
-        (0.5, |fate| fate.slow_starts()),
-        (0.05, |fate| fate.standstill()),
+        (0.3, |builder| builder.newcomer(None)),
+        (0.3, |builder| builder.rejoin()),
+        (0.6, |builder| builder.shutdown()),
+        (0.3, |builder| builder.sleep()),
+        (0.5, |builder| builder.ttls()),
+        (0.3, |builder| builder.backup()),
+        (0.5, |builder| builder.deleted_records()),
+        (0.3, |builder| builder.promotion()),
+        (0.3, |builder| builder.guest()),
+        (0.5, |builder| builder.slow_starts()),
+        (0.05, |builder| builder.lasting_full_disk()),
     ];
     for (probability, draw) in kinds {
-        if fate.rng.random_bool(probability) {
-            draw(&mut fate);
+        if builder.rng.random_bool(probability) {
+            draw(&mut builder);
         }
     }
 }
 
-impl Fate<'_> {
+impl PlanBuilder<'_> {
     /// Most hosts are shut down, sometimes for weeks, and return one by one.
     fn shutdown(&mut self) {
         let mut hosts = self.laptops();
@@ -81,15 +81,15 @@ impl Fate<'_> {
         for _ in 0..self.rng.random_range(3..15) {
             let ttl_ms = *[1_000, 4_000, 15_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
             let (at, host) = (self.any_time(), self.laptop());
-            self.push(at, Action::Write { host, ops: vec![Wish::Ttl(ttl_ms)], wait: WaitFor::Local });
+            self.push(at, Action::Write { host, ops: vec![PlannedOp::Ttl(ttl_ms)], wait: WaitFor::Local });
         }
         for _ in 0..self.rng.random_range(0..4) {
             let by_ms = *[10_000, 2 * HOUR_MS, 40 * DAY_MS, 400 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
             let by_ms = if self.rng.random_bool(0.5) { by_ms as i64 } else { -(by_ms as i64) };
             let (at, host) = (self.any_time(), self.laptop());
-            let set_right = (at + self.rng.random_range(500..20_000)).min(self.plan.heal_ms - 1);
+            let corrected_at = (at + self.rng.random_range(500..20_000)).min(self.plan.heal_ms - 1);
             self.push(at, Action::Clock { host, by_ms });
-            self.push(set_right, Action::Clock { host, by_ms: -by_ms });
+            self.push(corrected_at, Action::Clock { host, by_ms: -by_ms });
         }
     }
 
@@ -114,7 +114,7 @@ impl Fate<'_> {
 
     /// A reader becomes a member, for good or for a while.
     fn promotion(&mut self) {
-        let has_admin = !self.plan.gone.contains(&Host(0));
+        let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
         self.plan.laptops.readers.push(host);
         let at = self.any_time();
@@ -155,7 +155,7 @@ impl Fate<'_> {
         // Its first write comes before it has met all members.
         for after_ms in [1, 200, 1_000, 3_000, 8_000] {
             let wait = *[WaitFor::Majority, WaitFor::Online, WaitFor::All].choose(self.rng).expect(NOT_EMPTY);
-            self.push(at + after_ms, Action::Write { host, ops: vec![Wish::Add(0)], wait });
+            self.push(at + after_ms, Action::Write { host, ops: vec![PlannedOp::Add(0)], wait });
         }
     }
 
@@ -164,16 +164,16 @@ impl Fate<'_> {
     }
 
     /// A disk stays full after the last write, so that a difference lasts.
-    fn standstill(&mut self) {
+    fn lasting_full_disk(&mut self) {
         let (at, host) = (self.any_time(), self.laptop());
         self.push(at, Action::FullDisk { host });
-        self.plan.heal_ms += STANDSTILL_MS;
+        self.plan.heal_ms += LASTING_FULL_DISK_MS;
     }
 
     /// The correct hosts that aren't gone for good, in random order.
     fn laptops(&mut self) -> Vec<Host> {
         let plan = &*self.plan;
-        let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.gone.contains(host);
+        let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.never_restarted.contains(host);
         let mut hosts: Vec<Host> = (0..plan.hosts).map(Host).filter(is_laptop).collect();
         hosts.shuffle(self.rng);
         hosts

@@ -1,23 +1,23 @@
 //! Equal plans give equal runs, in every process.
 
 use crate::run::run;
-use crate::swarm::{Wishes, draw};
+use crate::swarm::{Overrides, draw};
 use crate::world::World;
 
 #[test]
 fn a_seed_gives_the_same_run_twice() {
-    let plan = draw(3, &Wishes { hosts: Some(5), ..Wishes::default() });
+    let plan = draw(3, &Overrides { hosts: Some(5), ..Overrides::default() });
     let (one, other) = (run(&plan), run(&plan));
     assert_eq!((one.trace_hash, one.events), (other.trace_hash, other.events));
     assert_eq!(one.exercised, other.exercised);
-    let another = run(&draw(4, &Wishes { hosts: Some(5), ..Wishes::default() }));
+    let another = run(&draw(4, &Overrides { hosts: Some(5), ..Overrides::default() }));
     assert_ne!(one.trace_hash, another.trace_hash);
 }
 
 /// Tracing doesn't change the run.
 #[test]
-fn a_traced_run_is_the_same_run() {
-    let plan = draw(5, &Wishes { hosts: Some(4), ..Wishes::default() });
+fn tracing_does_not_change_the_run() {
+    let plan = draw(5, &Overrides { hosts: Some(4), ..Overrides::default() });
     let lines = std::rc::Rc::new(std::cell::Cell::new(0));
     let count = lines.clone();
     let world = World::new(plan.clone()).with_tracer(Box::new(move |_, _, _| count.set(count.get() + 1)));
@@ -27,11 +27,11 @@ fn a_traced_run_is_the_same_run() {
 
 /// A plan survives serialisation.
 #[test]
-fn a_plan_survives_its_file() {
+fn a_plan_round_trips_through_toml() {
     for seed in 0..50 {
-        let plan = draw(seed, &Wishes::default());
+        let plan = draw(seed, &Overrides::default());
         let text = toml::to_string(&plan).unwrap();
         assert_eq!(toml::from_str::<crate::plan::Plan>(&text).unwrap(), plan, "{text}");
-        assert_eq!(plan.fault(), None);
+        assert_eq!(plan.validation_error(), None);
     }
 }

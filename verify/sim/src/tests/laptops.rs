@@ -1,10 +1,10 @@
 //! The life of laptops: a year of absence, and a mutant for each rule that only such runs can break.
 
-use super::mutants::{calm, killed_by};
+use super::mutants::{killed_by, without_faults};
+use crate::interceptor::Interceptor;
 use crate::observation::{Answer, Fact, Host};
-use crate::plan::{Action, Plan, Step, WaitFor, Wish};
-use crate::run::{Outcome, watch};
-use crate::sabotage::Saboteur;
+use crate::plan::{Action, Plan, PlannedOp, Step, WaitFor};
+use crate::run::{Outcome, run_observed};
 use crate::world::World;
 use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Generation, Moment};
@@ -22,22 +22,22 @@ fn three(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 5_000;
-    Plan { hosts: 3, heal_ms, steps, ..calm(1, 0.0) }
+    Plan { hosts: 3, heal_ms, steps, ..without_faults(1, 0.0) }
 }
 
-fn write(host: Host, wish: Wish, wait: WaitFor) -> Action {
-    Action::Write { host, ops: vec![wish], wait }
+fn write(host: Host, planned: PlannedOp, wait: WaitFor) -> Action {
+    Action::Write { host, ops: vec![planned], wait }
 }
 
 /// Bob and Cleo are shut down. Ada writes, deletes a record that all three had, and is woken up once a week for a year.
 fn a_year_alone() -> Vec<(u64, Action)> {
     let mut steps = vec![
-        (5_000, write(BOB, Wish::Set(0), WaitFor::All)),
+        (5_000, write(BOB, PlannedOp::Set(0), WaitFor::All)),
         (5_000, Action::Put { host: BOB, record: 0 }),
         (7_000, Action::Stop { host: BOB }),
         (7_000, Action::Stop { host: CLEO }),
-        (9_000, write(ADA, Wish::Add(0), WaitFor::Majority)),
-        (9_000, write(ADA, Wish::Delete(0), WaitFor::All)),
+        (9_000, write(ADA, PlannedOp::Add(0), WaitFor::Majority)),
+        (9_000, write(ADA, PlannedOp::Delete(0), WaitFor::All)),
         (9_000, Action::DeleteRecord { host: ADA, record: 0 }),
     ];
     steps.extend((0..53).map(|week| (10_000 + week * 2_000, Action::Skip { ms: 7 * DAY_MS })));
@@ -50,7 +50,7 @@ const YEAR_IS_OVER_MS: u64 = 120_000;
 /// at the end of the run.
 fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
     let (mut facts, mut members) = (Vec::new(), [0; 2]);
-    let outcome = watch(World::new(plan), &mut |world, seen| {
+    let outcome = run_observed(World::new(plan), &mut |world, seen| {
         let late = seen.iter().filter(|seen| seen.at >= Moment::from_millis(from_ms));
         facts.extend(late.map(|seen| seen.fact.clone()));
         let is_over = world.now() >= Moment::from_millis(YEAR_IS_OVER_MS);
@@ -64,7 +64,7 @@ fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
 
 fn met_waits(facts: &[Fact]) -> Vec<bool> {
     let met = |fact: &Fact| match fact {
-        Fact::Answered { answer: Answer::Written { met, .. }, .. } => Some(*met),
+        Fact::WriteAnswered { answer: Answer::Written { met, .. }, .. } => Some(*met),
         _ => None,
     };
     facts.iter().filter_map(met).collect()
@@ -74,7 +74,7 @@ fn met_waits(facts: &[Fact]) -> Vec<bool> {
 fn two_of_three_return_after_a_year_and_converge() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Start { host, damage: None })));
-    steps.push((YEAR_IS_OVER_MS + 5_000, write(CLEO, Wish::Add(0), WaitFor::All)));
+    steps.push((YEAR_IS_OVER_MS + 5_000, write(CLEO, PlannedOp::Add(0), WaitFor::All)));
     let (outcome, facts, members) = play(three(steps), 8_000);
     assert_eq!(members, [3, 3]);
     assert_eq!(met_waits(&facts), [false, false, true]);
@@ -90,7 +90,7 @@ fn two_of_three_are_evicted_after_a_year() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Evict { host })));
     steps.push((YEAR_IS_OVER_MS + 1_000, Action::Start { host: BOB, damage: None }));
-    steps.push((YEAR_IS_OVER_MS + 5_000, write(ADA, Wish::Add(0), WaitFor::All)));
+    steps.push((YEAR_IS_OVER_MS + 5_000, write(ADA, PlannedOp::Add(0), WaitFor::All)));
     let (outcome, facts, members) = play(three(steps), 8_000);
     assert_eq!(members, [3, 1]);
     assert_eq!(met_waits(&facts), [false, false, true]);
@@ -100,7 +100,7 @@ fn two_of_three_are_evicted_after_a_year() {
 /// Counts only the members that are online.
 struct WaitsForOnline;
 
-impl Saboteur for WaitsForOnline {
+impl Interceptor for WaitsForOnline {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { wait, .. }) = &mut input {
             *wait = Wait::Online;
@@ -112,7 +112,7 @@ impl Saboteur for WaitsForOnline {
 /// Ada writes while Bob and Cleo are shut down.
 fn alone(wait: WaitFor) -> [Plan; 1] {
     let stops = [BOB, CLEO].map(|host| (6_000, Action::Stop { host }));
-    [three(stops.into_iter().chain([(8_000, write(ADA, Wish::Add(0), wait))]))]
+    [three(stops.into_iter().chain([(8_000, write(ADA, PlannedOp::Add(0), wait))]))]
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_wait_that_ignores_stopped_members_is_detected() {
 /// Reports convergence when the online members agree.
 struct ConvergesOnline;
 
-impl Saboteur for ConvergesOnline {
+impl Interceptor for ConvergesOnline {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         let Output::Event(Event::Gossip(Gossip::Partial { digest, members, .. })) = output else {
             return vec![output];
@@ -141,7 +141,7 @@ fn convergence_without_the_stopped_members_is_detected() {
 /// Replaces every ttl with this many milliseconds.
 struct OtherTtl(u64);
 
-impl Saboteur for OtherTtl {
+impl Interceptor for OtherTtl {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input
             && let [Op::Leased { term, .. }] = &mut ops[..]
@@ -156,7 +156,7 @@ impl Saboteur for OtherTtl {
 fn an_early_or_missing_expiry_is_detected() {
     let by_ms = 400 * DAY_MS as i64;
     let plans = [three([
-        (5_000, write(BOB, Wish::Ttl(20_000), WaitFor::Local)),
+        (5_000, write(BOB, PlannedOp::Ttl(20_000), WaitFor::Local)),
         (7_000, Action::Clock { host: BOB, by_ms }),
         (17_000, Action::Clock { host: BOB, by_ms: -by_ms }),
     ])];
@@ -168,9 +168,9 @@ fn an_early_or_missing_expiry_is_detected() {
 /// Drops its tombstones at a restart.
 struct DropsTombstones;
 
-impl Saboteur for DropsTombstones {
+impl Interceptor for DropsTombstones {
     fn start(&mut self, _: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
-        recovered.records.retain(|held| !held.is_tombstone());
+        recovered.records.retain(|entry| !entry.is_tombstone());
     }
 }
 
@@ -190,7 +190,7 @@ fn a_deleted_record_that_returns_is_detected() {
 /// Never reports a difference.
 struct HidesDifferences;
 
-impl Saboteur for HidesDifferences {
+impl Interceptor for HidesDifferences {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         let is_report = matches!(output, Output::Event(Event::Gossip(Gossip::Stuck { .. })));
         if is_report { Vec::new() } else { vec![output] }
@@ -201,7 +201,7 @@ impl Saboteur for HidesDifferences {
 fn an_unreported_difference_is_detected() {
     let plan = three([
         (5_000, Action::FullDisk { host: CLEO }),
-        (6_000, write(ADA, Wish::Add(0), WaitFor::Local)),
+        (6_000, write(ADA, PlannedOp::Add(0), WaitFor::Local)),
         (80_000, Action::GoodDisk { host: CLEO }),
     ]);
     killed_by("lasting-difference", &[plan], || HidesDifferences);

@@ -1,12 +1,12 @@
 //! Mutants: nodes with one broken rule each, which the checker of that rule must detect.
 
+use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{
-    Action, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, StatePlan, Step, Transport, Trick,
-    WaitFor, Wish,
+    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan,
+    Step, Transport, WaitFor,
 };
 use crate::run::{run, run_in};
-use crate::sabotage::Saboteur;
 use crate::world::World;
 use crate::world::machine::{keypair, overlay};
 use chinwag_base::{Generation, Lane, NodeId};
@@ -26,15 +26,15 @@ fn busy(seed: u64) -> Plan {
     let mut push = |at_ms: u64, action: Action| steps.push(Step { at_ms, action });
     for n in 0..240u64 {
         let (host, key) = (Host((n * 7 % 6) as u32), (n % 3) as u32);
-        let wish = match n % 6 {
-            0 | 1 => Wish::Add(key),
-            2 => Wish::Remove(key),
-            3 => Wish::Set(key),
-            4 => Wish::Increment(key),
-            _ => Wish::Tally(key),
+        let planned = match n % 6 {
+            0 | 1 => PlannedOp::Add(key),
+            2 => PlannedOp::Remove(key),
+            3 => PlannedOp::Set(key),
+            4 => PlannedOp::Increment(key),
+            _ => PlannedOp::Tally(key),
         };
         let wait = [WaitFor::Local, WaitFor::Majority, WaitFor::All][n as usize % 3];
-        push(5_000 + n * 100, Action::Write { host, ops: vec![wish], wait });
+        push(5_000 + n * 100, Action::Write { host, ops: vec![planned], wait });
         if n % 8 == 0 {
             push(5_050 + n * 100, Action::Put { host, record: key });
         }
@@ -50,12 +50,12 @@ fn busy(seed: u64) -> Plan {
         hosts: 6,
         profile: Profile::Fast,
         heal_ms: 32_000,
-        calm_ms: 2_000,
+        settle_ms: 2_000,
         network: NetworkPlan { latency_us: (1_000, 20_000), ..NetworkPlan::default() },
         disk: DiskPlan::default(),
         state: StatePlan::default(),
-        newer: Vec::new(),
-        gone: Vec::new(),
+        newer_protocol: Vec::new(),
+        never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
         steps,
@@ -72,12 +72,17 @@ fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
 
 /// Runs the plans with the mutant until `checker` detects it. The unmodified run of the same plan must pass.
 #[track_caller]
-pub(super) fn killed_by<S: Saboteur + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
+pub(super) fn killed_by<S: Interceptor + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
     let mut caught = BTreeSet::new();
     for plan in plans {
-        let sound = run(plan);
-        assert!(sound.failed.is_empty(), "seed {} fails without a mutant: {:#?}", plan.seed, sound.failed);
-        let broken = run_in(World::new(plan.clone()).with_saboteur(Box::new(mutant())));
+        let unmodified = run(plan);
+        assert!(
+            unmodified.failed.is_empty(),
+            "seed {} fails without a mutant: {:#?}",
+            plan.seed,
+            unmodified.failed
+        );
+        let broken = run_in(World::new(plan.clone()).with_interceptor(Box::new(mutant())));
         let seen = broken.failed.iter().find(|violation| violation.checker == checker);
         if let Some(violation) = seen {
             eprintln!("{checker} on seed {}: {}", plan.seed, violation.what);
@@ -110,7 +115,7 @@ fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
 /// Reports an fsync as done without writing.
 struct DiskLies;
 
-impl Saboteur for DiskLies {
+impl Interceptor for DiskLies {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::Persist { batch, first, replaced, .. } => {
@@ -136,7 +141,7 @@ fn blackout() -> Vec<Plan> {
 }
 
 #[test]
-fn a_disk_that_lies_loses_acknowledged_writes() {
+fn a_skipped_fsync_of_the_log_is_detected() {
     killed_by("acknowledged", &blackout(), || DiskLies);
     killed_by("set-full", &blackout(), || DiskLies);
     killed_by("counters", &blackout(), || DiskLies);
@@ -145,7 +150,7 @@ fn a_disk_that_lies_loses_acknowledged_writes() {
 /// The same for the disk with the records.
 struct RecordDiskLies;
 
-impl Saboteur for RecordDiskLies {
+impl Interceptor for RecordDiskLies {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::PersistRecords { batch, .. } => Output::PersistRecords { batch, changes: Vec::new() },
@@ -155,23 +160,23 @@ impl Saboteur for RecordDiskLies {
 }
 
 #[test]
-fn a_records_disk_that_lies_loses_records() {
+fn a_skipped_fsync_of_dht_records_is_detected() {
     killed_by("records", &blackout(), || RecordDiskLies);
 }
 
 /// Acknowledges entries on arrival instead of after the commit.
 #[derive(Default)]
 struct AcksOnArrival {
-    came: BTreeMap<Host, BTreeSet<Dot>>,
+    arrived: BTreeMap<Host, BTreeSet<Dot>>,
 }
 
-impl Saboteur for AcksOnArrival {
+impl Interceptor for AcksOnArrival {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Input::Frame { lane, bytes, .. } = &input
             && let Ok(Frame::Gossip(Gossip::Push { bundles } | Gossip::Relay { bundles })) =
                 wire::decode(*lane, bytes)
         {
-            self.came.entry(host).or_default().extend(bundles.iter().flat_map(|bundle| bundle.dots()));
+            self.arrived.entry(host).or_default().extend(bundles.iter().flat_map(|bundle| bundle.dots()));
         }
         Some(input)
     }
@@ -181,8 +186,8 @@ impl Saboteur for AcksOnArrival {
             in_gossip(*lane, bytes, |message| {
                 if let Gossip::Ack { clock } = message {
                     let replicas: BTreeSet<_> = clock.replicas().collect();
-                    let came = self.came.get(&host).into_iter().flatten();
-                    for dot in came.filter(|dot| replicas.contains(&dot.replica)) {
+                    let arrived = self.arrived.get(&host).into_iter().flatten();
+                    for dot in arrived.filter(|dot| replicas.contains(&dot.replica)) {
                         clock.insert(*dot);
                     }
                 }
@@ -195,7 +200,7 @@ impl Saboteur for AcksOnArrival {
 /// A burst of writes with a wait for a majority, and slow disks: many entries have arrived but aren't durable.
 #[test]
 fn a_premature_acknowledgement_is_detected() {
-    let write = || Action::Write { host: Host(5), ops: vec![Wish::Add(7)], wait: WaitFor::Majority };
+    let write = || Action::Write { host: Host(5), ops: vec![PlannedOp::Add(7)], wait: WaitFor::Majority };
     let mut more: Vec<(u64, Action)> = (0..200).map(|n| (10_000 + 5 * n, write())).collect();
     more.extend((0..5).map(|n| (9_900, Action::SlowDisk { host: Host(n), fsync_ms: 300 })));
     more.extend((0..5).map(|n| (12_000, Action::GoodDisk { host: Host(n) })));
@@ -205,7 +210,7 @@ fn a_premature_acknowledgement_is_detected() {
 /// Reports every write as visible.
 struct AllIsVisible;
 
-impl Saboteur for AllIsVisible {
+impl Interceptor for AllIsVisible {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::Reply { request, reply: Reply::Visible(Some(false)) } => {
@@ -219,14 +224,14 @@ impl Saboteur for AllIsVisible {
 #[test]
 fn a_false_visibility_answer_is_detected() {
     let side = vec![Host(0), Host(1), Host(2)];
-    let parted = [(9_000, Action::Partition { side }), (24_000, Action::MendAll)];
-    killed_by("tokens", &[with(1, &parted), with(2, &parted)], || AllIsVisible);
+    let partitioned = [(9_000, Action::Partition { side }), (24_000, Action::RestoreAll)];
+    killed_by("tokens", &[with(1, &partitioned), with(2, &partitioned)], || AllIsVisible);
 }
 
 /// Ignores the removals in peers' writes, and never compares whole cells, which would repair that.
 struct IgnoresRemovals;
 
-impl Saboteur for IgnoresRemovals {
+impl Interceptor for IgnoresRemovals {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         let mut is_session = false;
         if let Input::Frame { lane, bytes, .. } = &mut input {
@@ -255,7 +260,7 @@ fn ignored_removals_are_detected() {
 /// Never starts an anti-entropy exchange.
 struct NoAntiEntropy;
 
-impl Saboteur for NoAntiEntropy {
+impl Interceptor for NoAntiEntropy {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         if let Output::Send { lane: lane @ Lane::Bulk, bytes, .. } = &output
             && let Ok(Frame::Gossip(_)) = wire::decode(*lane, bytes)
@@ -274,7 +279,7 @@ fn without_anti_entropy_replicas_stay_different() {
 /// Applies each increment twice, like a retry with a new dot.
 struct CountsTwice;
 
-impl Saboteur for CountsTwice {
+impl Interceptor for CountsTwice {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input {
             for op in ops {
@@ -298,11 +303,11 @@ struct OneGeneration {
     first: BTreeMap<Host, Generation>,
 }
 
-impl Saboteur for OneGeneration {
+impl Interceptor for OneGeneration {
     fn start(&mut self, host: Host, _: &mut Config, generation: &mut Generation, recovered: &mut Recovered) {
         *generation = *self.first.entry(host).or_insert(*generation);
-        let kept = recovered.state.rows.len() / 2;
-        recovered.state.rows.truncate(kept);
+        let half = recovered.state.rows.len() / 2;
+        recovered.state.rows.truncate(half);
     }
 }
 
@@ -313,11 +318,11 @@ fn a_reused_dot_is_detected() {
 
 /// Reports each return of a member one return late.
 #[derive(Default)]
-struct TellsLate {
+struct ReportsLate {
     last: BTreeMap<(Host, chinwag_base::NodeId), Event>,
 }
 
-impl Saboteur for TellsLate {
+impl Interceptor for ReportsLate {
     fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
         if let Output::Event(Event::Membership(event @ Membership::Alive { id, .. })) = &output {
             let event = Event::Membership(event.clone());
@@ -330,24 +335,24 @@ impl Saboteur for TellsLate {
 
 #[test]
 fn a_decreasing_incarnation_is_detected() {
-    killed_by("incarnations", &seeds(), TellsLate::default);
+    killed_by("incarnations", &seeds(), ReportsLate::default);
 }
 
 /// Verifiers always report a refused connection, and the verdict threshold is low.
-struct Hasty;
+struct ConvictsEarly;
 
-impl Saboteur for Hasty {
+impl Interceptor for ConvictsEarly {
     fn start(&mut self, _: Host, config: &mut Config, _: &mut Generation, _: &mut Recovered) {
         (config.membership.phi_suspect, config.membership.phi_down) = (0.2, 0.5);
     }
 
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        finds(ProbeResult::Refused, output)
+        replace_findings(ProbeResult::Refused, output)
     }
 }
 
 /// Replaces the result of every finding.
-fn finds(found: ProbeResult, mut output: Output) -> Vec<Output> {
+fn replace_findings(found: ProbeResult, mut output: Output) -> Vec<Output> {
     if let Output::Send { lane: lane @ Lane::Probe, bytes, .. } = &mut output
         && let Ok(Frame::Membership(Message::PingReqReply(mut finding))) = wire::decode(*lane, bytes)
     {
@@ -358,38 +363,38 @@ fn finds(found: ProbeResult, mut output: Output) -> Vec<Output> {
 }
 
 /// Datagrams with some loss; no host is cut off or stopped, and there are few writes.
-pub(super) fn calm(seed: u64, loss: f64) -> Plan {
+pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
     let mut plan = busy(seed);
     plan.network = NetworkPlan { loss, transport: Transport::Datagrams, ..plan.network };
-    plan.steps.retain(|step| step.action.is_work() && step.at_ms < 8_000);
+    plan.steps.retain(|step| step.action.is_client_op() && step.at_ms < 8_000);
     plan
 }
 
 #[test]
-fn a_hasty_verdict_is_detected() {
-    killed_by("false-death", &[calm(1, 0.35), calm(2, 0.35)], || Hasty);
+fn a_premature_down_verdict_is_detected() {
+    killed_by("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || ConvictsEarly);
 }
 
 /// Verifiers always report a sign of life.
-struct NobodyDies;
+struct NeverConvicts;
 
-impl Saboteur for NobodyDies {
+impl Interceptor for NeverConvicts {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        finds(ProbeResult::Alive, output)
+        replace_findings(ProbeResult::Alive, output)
     }
 }
 
 /// One crash, with a minute for its detection.
 fn crash(seed: u64) -> Plan {
-    let mut plan = calm(seed, 0.0);
+    let mut plan = without_faults(seed, 0.0);
     plan.steps.push(Step { at_ms: 30_000, action: Action::PowerCut { host: Host(3) } });
-    (plan.heal_ms, plan.gone) = (90_000, vec![Host(3)]);
+    (plan.heal_ms, plan.never_restarted) = (90_000, vec![Host(3)]);
     plan
 }
 
 #[test]
 fn an_undetected_crash_is_reported() {
-    killed_by("crash-known", &[crash(1), crash(2)], || NobodyDies);
+    killed_by("crash-known", &[crash(1), crash(2)], || NeverConvicts);
 }
 
 /// Convicts without verification: every request is answered at once with silence.
@@ -398,7 +403,7 @@ struct ConvictsAlone {
     asked: BTreeMap<Host, Vec<(NodeId, PingReq)>>,
 }
 
-impl Saboteur for ConvictsAlone {
+impl Interceptor for ConvictsAlone {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Input::Frame { from, lane: lane @ Lane::Probe, bytes } = &input
             && let Ok(Frame::Membership(Message::PingReq(verify))) = wire::decode(*lane, bytes)
@@ -421,37 +426,37 @@ impl Saboteur for ConvictsAlone {
 }
 
 /// Two hosts that can't reach each other, while all others reach both.
-fn feud(seed: u64) -> Plan {
-    let mut plan = calm(seed, 0.0);
+fn one_broken_link(seed: u64) -> Plan {
+    let mut plan = without_faults(seed, 0.0);
     let (one, other) = (Host(1), Host(2));
     for (from, to) in [(one, other), (other, one)] {
         plan.steps.push(Step { at_ms: 10_000, action: Action::Cut { from, to } });
-        plan.steps.push(Step { at_ms: 28_000, action: Action::Mend { from, to } });
+        plan.steps.push(Step { at_ms: 28_000, action: Action::Restore { from, to } });
     }
     plan
 }
 
 #[test]
 fn a_verdict_without_nacks_is_detected() {
-    killed_by("false-death", &[feud(1), feud(2)], ConvictsAlone::default);
+    killed_by("false-death", &[one_broken_link(1), one_broken_link(2)], ConvictsAlone::default);
 }
 
 /// Always advertises the default stall time.
 struct HidesItsStalls;
 
-impl Saboteur for HidesItsStalls {
+impl Interceptor for HidesItsStalls {
     fn output(&mut self, host: Host, mut output: Output) -> Vec<Output> {
         if let Output::Send { lane, bytes, .. } = &mut output
             && let Ok(Frame::Membership(mut message)) = wire::decode(*lane, bytes)
         {
-            let told = match &mut message {
+            let updates = match &mut message {
                 Message::Ping(ping) => &mut ping.updates,
                 Message::Ack(ack) => &mut ack.updates,
                 Message::Updates(updates) | Message::View(updates) => updates,
                 _ => return vec![output],
             };
             let key = keypair(host);
-            for update in told {
+            for update in updates {
                 if let Update::Record(record) = update
                     && record.id() == key.id()
                 {
@@ -468,7 +473,7 @@ impl Saboteur for HidesItsStalls {
 
 /// The same member stalls twice.
 fn stalls(seed: u64) -> Plan {
-    let mut plan = calm(seed, 0.0);
+    let mut plan = without_faults(seed, 0.0);
     let host = Host(2);
     for at_ms in [10_000, 45_000] {
         plan.steps.push(Step { at_ms, action: Action::Pause { host } });
@@ -489,7 +494,7 @@ struct NeverRedials {
     down: BTreeSet<(Host, NodeId)>,
 }
 
-impl Saboteur for NeverRedials {
+impl Interceptor for NeverRedials {
     fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
         match &output {
             Output::Event(Event::Membership(Membership::Down { id, .. })) => {
@@ -506,24 +511,24 @@ impl Saboteur for NeverRedials {
 }
 
 /// Two halves that consider each other dead when the partition ends.
-fn parted(seed: u64) -> Plan {
-    let mut plan = calm(seed, 0.0);
+fn partitioned(seed: u64) -> Plan {
+    let mut plan = without_faults(seed, 0.0);
     let side = vec![Host(0), Host(1), Host(2)];
     plan.steps.push(Step { at_ms: 10_000, action: Action::Partition { side } });
-    plan.steps.push(Step { at_ms: 55_000, action: Action::MendAll });
+    plan.steps.push(Step { at_ms: 55_000, action: Action::RestoreAll });
     plan.heal_ms = 60_000;
     plan
 }
 
 #[test]
 fn missing_redials_are_detected() {
-    killed_by("convergence", &[parted(1), parted(2)], NeverRedials::default);
+    killed_by("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
 }
 
 /// Pads pushed frames beyond the size limit.
 struct TooLong;
 
-impl Saboteur for TooLong {
+impl Interceptor for TooLong {
     fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
         if let Output::Send { lane: Lane::Gossip, bytes, .. } = &mut output {
             bytes.resize(Lane::Gossip.frame_bytes_max() + 1, 0);
@@ -538,22 +543,22 @@ fn an_oversized_frame_is_detected() {
 }
 
 /// Short logs and a hostile member, which is evicted while it runs. Then a correct member restarts.
-fn attacked(role: HostileRole, trick: Trick) -> [Plan; 2] {
+fn attacked(role: HostileRole, attack: Attack) -> [Plan; 2] {
     [1, 3].map(|seed| {
         let host = Host(1);
         let mut plan =
             with(seed, &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })]);
         (plan.state.log_bytes, plan.heal_ms) = (500, 48_000);
-        plan.hostile = vec![Hostile { host: Host(5), role, tricks: vec![trick] }];
+        plan.hostile = vec![Hostile { host: Host(5), role, attacks: vec![attack] }];
         plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
         plan
     })
 }
 
 /// Accepts any signature: each received bundle gets a valid one.
-struct SignsAnew;
+struct AcceptsAnySignature;
 
-impl Saboteur for SignsAnew {
+impl Interceptor for AcceptsAnySignature {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Frame { lane, bytes, .. } = &mut input {
             in_gossip(*lane, bytes, |message| {
@@ -569,13 +574,13 @@ impl Saboteur for SignsAnew {
 
 #[test]
 fn an_accepted_forgery_is_detected() {
-    killed_by("authorship", &attacked(HostileRole::Reader, Trick::Forge), || SignsAnew);
+    killed_by("authorship", &attacked(HostileRole::Reader, Attack::Forge), || AcceptsAnySignature);
 }
 
 /// Doesn't save the values that whole cells replace.
 struct SavesNothing;
 
-impl Saboteur for SavesNothing {
+impl Interceptor for SavesNothing {
     fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
         if let Output::Persist { replaced, .. } = &mut output {
             replaced.clear();
@@ -586,14 +591,14 @@ impl Saboteur for SavesNothing {
 
 #[test]
 fn an_unsaved_erasure_is_detected() {
-    killed_by("erasure", &attacked(HostileRole::Member, Trick::Erase), || SavesNothing);
+    killed_by("erasure", &attacked(HostileRole::Member, Attack::Erase), || SavesNothing);
 }
 
 /// Loses its roll with a restart, and ignores the notices of peers from then on.
 #[derive(Default)]
 struct ForgetsEvictions(BTreeSet<Host>);
 
-impl Saboteur for ForgetsEvictions {
+impl Interceptor for ForgetsEvictions {
     fn start(&mut self, host: Host, _: &mut Config, _: &mut Generation, recovered: &mut Recovered) {
         if !std::mem::take(&mut recovered.members.access_changes).is_empty() {
             self.0.insert(host);
@@ -610,5 +615,5 @@ impl Saboteur for ForgetsEvictions {
 
 #[test]
 fn a_forgotten_eviction_is_detected() {
-    killed_by("eviction", &attacked(HostileRole::Member, Trick::Write), ForgetsEvictions::default);
+    killed_by("eviction", &attacked(HostileRole::Member, Attack::Write), ForgetsEvictions::default);
 }

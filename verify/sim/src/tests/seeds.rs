@@ -1,10 +1,10 @@
 //! Seeds of every test run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
 
 use crate::run::run;
-use crate::swarm::{Wishes, draw};
+use crate::swarm::{Overrides, draw};
 
 /// Seeds that failed once, each with the cause.
-const ONCE_FAILED: [(u64, &str); 15] = [
+const REGRESSIONS: [(u64, &str); 15] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
@@ -26,7 +26,7 @@ const ONCE_FAILED: [(u64, &str); 15] = [
 ];
 
 /// The same for seeds with the life of laptops.
-const ONCE_FAILED_WITH_LAPTOPS: [(u64, &str); 7] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 7] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest life, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped for good before it had sent the members"),
@@ -37,14 +37,14 @@ const ONCE_FAILED_WITH_LAPTOPS: [(u64, &str); 7] = [
 ];
 
 #[test]
-fn drawn_overlays_keep_what_they_promise() {
-    let kept = ONCE_FAILED.iter().map(|(seed, _)| (*seed, Some(false)));
-    let kept = kept.chain(ONCE_FAILED_WITH_LAPTOPS.iter().map(|(seed, _)| (*seed, Some(true))));
-    let mut counted = 0;
-    for (seed, laptops) in (0..12).map(|seed| (seed, None)).chain(kept) {
-        let outcome = run(&draw(seed, &Wishes { laptops, ..Wishes::default() }));
+fn the_first_seeds_and_all_regression_seeds_pass() {
+    let regressions = REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(false)));
+    let regressions = regressions.chain(LAPTOP_REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(true))));
+    let mut meaningful = 0;
+    for (seed, laptops) in (0..12).map(|seed| (seed, None)).chain(regressions) {
+        let outcome = run(&draw(seed, &Overrides { laptops, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
-        counted += usize::from(outcome.counts());
+        meaningful += usize::from(outcome.is_meaningful());
     }
-    assert!(counted >= 8, "only {counted} seeds had faults, writes and company");
+    assert!(meaningful >= 8, "only {meaningful} seeds had faults, writes and company");
 }

@@ -2,7 +2,7 @@
 
 use chinwag_membership::Profile;
 use chinwag_sim::plan::{HOSTS_MAX, Transport};
-use chinwag_sim::swarm::Wishes;
+use chinwag_sim::swarm::Overrides;
 use clap::Parser;
 use std::path::PathBuf;
 
@@ -82,8 +82,8 @@ pub(crate) struct Args {
 
 impl Args {
     /// The fixed properties of every drawn plan.
-    pub(crate) fn wishes(&self) -> Wishes {
-        Wishes {
+    pub(crate) fn overrides(&self) -> Overrides {
+        Overrides {
             hosts: self.nodes,
             loss: self.loss,
             partition_ms: self.partition,
@@ -113,12 +113,12 @@ impl Args {
 }
 
 fn share(text: &str) -> Result<f64, String> {
-    let wrong = || format!("`{text}` is not a share: 5% or 0.05 is wanted, and at most 95%");
+    let invalid = || format!("`{text}` is not a share: 5% or 0.05 is wanted, and at most 95%");
     let share = match text.strip_suffix('%') {
-        Some(percent) => percent.trim().parse::<f64>().map_err(|_| wrong())? / 100.0,
-        None => text.parse().map_err(|_| wrong())?,
+        Some(percent) => percent.trim().parse::<f64>().map_err(|_| invalid())? / 100.0,
+        None => text.parse().map_err(|_| invalid())?,
     };
-    if (0.0..=0.95).contains(&share) { Ok(share) } else { Err(wrong()) }
+    if (0.0..=0.95).contains(&share) { Ok(share) } else { Err(invalid()) }
 }
 
 /// Parses a time into milliseconds.
@@ -160,12 +160,12 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_flags_fit_together() {
+    fn the_flag_definitions_are_consistent() {
         Args::command().debug_assert();
     }
 
     #[test]
-    fn shares_and_times_are_what_people_write() {
+    fn percentages_and_durations_are_parsed() {
         assert_eq!(share("5%"), Ok(0.05));
         assert_eq!(share("0.2"), Ok(0.2));
         assert!(share("120%").is_err() && share("-1%").is_err() && share("few").is_err());
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_replayed_with_the_flags_that_it_had() {
+    fn the_replay_command_repeats_the_original_flags() {
         let args = Args::parse_from([
             "chinwag-sim",
             "--nodes",
@@ -189,6 +189,6 @@ mod tests {
         let words = args.replay(7);
         let again: Vec<&str> = words.split_once("-- ").unwrap().1.split(' ').collect();
         let parsed = Args::parse_from(["chinwag-sim"].into_iter().chain(again));
-        assert_eq!((parsed.wishes(), parsed.seed), (args.wishes(), 7));
+        assert_eq!((parsed.overrides(), parsed.seed), (args.overrides(), 7));
     }
 }

@@ -1,13 +1,13 @@
 //! The program `chinwag-sim`: runs seeds and prints a report.
 
 mod args;
-mod many;
 mod plot;
 mod report;
+mod sweep;
 
 use args::Args;
 use chinwag_sim::plan::Plan;
-use chinwag_sim::run::{Outcome, run, run_traced, watch};
+use chinwag_sim::run::{Outcome, run, run_observed, run_traced};
 use chinwag_sim::world::World;
 use chinwag_sim::{script, shrink, swarm};
 use clap::Parser;
@@ -17,31 +17,31 @@ use std::time::Instant;
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    match go(&args) {
+    match run_cli(&args) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(why) => {
-            report::say(&format!("error: {why}"));
+            report::print_stderr(&format!("error: {why}"));
             ExitCode::from(2)
         }
     }
 }
 
 /// Returns whether everything passed.
-fn go(args: &Args) -> Result<bool, String> {
+fn run_cli(args: &Args) -> Result<bool, String> {
     if !args.script.is_empty() {
-        return scripts(args);
+        return run_scripts(args);
     }
     let first = plan(args)?;
     if let Some(path) = &args.save {
         let text = toml::to_string(&first).map_err(|e| format!("the plan cannot be written as TOML: {e}"))?;
         std::fs::write(path, text).map_err(|e| format!("{}: {e}", path.display()))?;
-        report::say(&format!("written to {}; run it with --scenario", path.display()));
+        report::print_stderr(&format!("written to {}; run it with --scenario", path.display()));
         return Ok(true);
     }
     match args.seeds {
-        Some(seeds) => many::go(args, seeds),
-        None => one(args, &first),
+        Some(seeds) => sweep::run_seeds(args, seeds),
+        None => run_plan(args, &first),
     }
 }
 
@@ -51,15 +51,15 @@ fn plan(args: &Args) -> Result<Plan, String> {
             let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
             toml::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?
         }
-        None => swarm::draw(args.seed, &args.wishes()),
+        None => swarm::draw(args.seed, &args.overrides()),
     };
-    match plan.fault() {
+    match plan.validation_error() {
         Some(why) => Err(why),
         None => Ok(plan),
     }
 }
 
-fn one(args: &Args, plan: &Plan) -> Result<bool, String> {
+fn run_plan(args: &Args, plan: &Plan) -> Result<bool, String> {
     let began = Instant::now();
     let outcome = if args.trace {
         let mut out = std::io::BufWriter::new(std::io::stdout());
@@ -68,15 +68,15 @@ fn one(args: &Args, plan: &Plan) -> Result<bool, String> {
             Box::new(move |at, _, text| drop(writeln!(out, "{:>10.3} {text}", at.as_nanos() as f64 / 1e9))),
         )
     } else if let Some(dir) = &args.plot {
-        let mut pictures = plot::Pictures::new(plan);
+        let mut plots = plot::Plots::new(plan);
         let bar = report::bar(plan.heal_ms, "virtual ms");
-        let outcome = watch(World::new(plan.clone()), &mut |world, seen| {
-            pictures.look(world, seen);
+        let outcome = run_observed(World::new(plan.clone()), &mut |world, seen| {
+            plots.on_step(world, seen);
             bar.set_position(world.now().as_millis());
         });
         bar.finish_and_clear();
-        for path in pictures.draw(dir)? {
-            report::say(&format!("drawn: {}", path.display()));
+        for path in plots.draw(dir)? {
+            report::print_stderr(&format!("drawn: {}", path.display()));
         }
         outcome
     } else {
@@ -84,20 +84,20 @@ fn one(args: &Args, plan: &Plan) -> Result<bool, String> {
     };
     let took = began.elapsed();
     if args.json {
-        report::print(&report::json_of_one(&outcome, took));
+        report::print(&report::run_to_json(&outcome, took));
     } else {
-        report::print(&report::of_one(plan, &outcome, took));
+        report::print(&report::describe_run(plan, &outcome, took));
     }
     if !outcome.failed.is_empty() {
-        failed(args, plan, &outcome)?;
+        report_failure(args, plan, &outcome)?;
     }
     Ok(outcome.failed.is_empty())
 }
 
 /// Handles a failed seed: prints how to repeat it, and reduces it on request.
-fn failed(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
+fn report_failure(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
     if args.scenario.is_none() {
-        report::say(&format!("again: {}", args.replay(outcome.seed)));
+        report::print_stderr(&format!("replay: {}", args.replay(outcome.seed)));
     }
     if args.shrink {
         let bar = report::bar(0, "runs");
@@ -106,7 +106,7 @@ fn failed(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
         let path = format!("shrunk-{}.toml", plan.seed);
         let text = toml::to_string(&small).map_err(|e| format!("the plan cannot be written as TOML: {e}"))?;
         std::fs::write(&path, text).map_err(|e| format!("{path}: {e}"))?;
-        report::say(&format!(
+        report::print_stderr(&format!(
             "{} hosts and {} steps became {} and {}: cargo run --release -p chinwag-sim -- --scenario {path} --trace",
             plan.hosts,
             plan.steps.len(),
@@ -117,20 +117,20 @@ fn failed(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
     Ok(())
 }
 
-fn scripts(args: &Args) -> Result<bool, String> {
+fn run_scripts(args: &Args) -> Result<bool, String> {
     let mut passed = true;
     for path in &args.script {
         let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
         let played = script::play(&text).map_err(|e| format!("{}: {e}", path.display()))?;
         if played == text {
-            report::say(&format!("{}: as expected", path.display()));
+            report::print_stderr(&format!("{}: as expected", path.display()));
         } else if args.bless {
             std::fs::write(path, played).map_err(|e| format!("{}: {e}", path.display()))?;
-            report::say(&format!("{}: updated", path.display()));
+            report::print_stderr(&format!("{}: updated", path.display()));
         } else {
             passed = false;
-            report::say(&format!("{}: differs", path.display()));
-            report::say(&script::difference(&text, &played));
+            report::print_stderr(&format!("{}: differs", path.display()));
+            report::print_stderr(&script::difference(&text, &played));
         }
     }
     Ok(passed)

@@ -28,7 +28,7 @@ const PHI_MAX: f64 = 10.0;
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 /// Collects samples during a run, and plots them.
-pub(crate) struct Pictures {
+pub(crate) struct Plots {
     every: Duration,
     next: Moment,
     /// The member whose phi is plotted.
@@ -37,7 +37,7 @@ pub(crate) struct Pictures {
     /// One in this many writes is followed.
     one_in: usize,
     writes: usize,
-    ways: BTreeMap<(Key, Value), (Moment, Vec<f64>)>,
+    propagations: BTreeMap<(Key, Value), (Moment, Vec<f64>)>,
     /// Total number of entries written.
     written: u64,
     rows: Vec<Host>,
@@ -47,9 +47,9 @@ pub(crate) struct Pictures {
     healed: Option<f64>,
 }
 
-impl Pictures {
+impl Plots {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let troubled = plan.steps.iter().find_map(|step| match &step.action {
+        let faulty = plan.steps.iter().find_map(|step| match &step.action {
             Action::Kill { host } | Action::PowerCut { host } | Action::Pause { host } => Some(*host),
             Action::Cut { to, .. } => Some(*to),
             Action::Partition { side } => side.last().copied(),
@@ -57,14 +57,14 @@ impl Pictures {
         });
         let writes = plan.steps.iter().filter(|step| matches!(step.action, Action::Write { .. })).count();
         let one_row_in = (plan.hosts as usize).div_ceil(ROWS_MAX).max(1);
-        Pictures {
+        Plots {
             every: (plan.heal() + Duration::from_secs(20)) / SAMPLES,
             next: Moment::ZERO,
-            subject: troubled.unwrap_or(Host(plan.hosts.saturating_sub(1).min(1))),
+            subject: faulty.unwrap_or(Host(plan.hosts.saturating_sub(1).min(1))),
             phi: BTreeMap::new(),
             one_in: writes.div_ceil(WRITES_MAX).max(1),
             writes: 0,
-            ways: BTreeMap::new(),
+            propagations: BTreeMap::new(),
             written: 0,
             rows: (0..plan.hosts).step_by(one_row_in).map(Host).collect(),
             lacking: Vec::new(),
@@ -74,7 +74,7 @@ impl Pictures {
     }
 
     /// Handles observations, and takes a sample when one is due.
-    pub(crate) fn look(&mut self, world: &World, seen: &[Observation]) {
+    pub(crate) fn on_step(&mut self, world: &World, seen: &[Observation]) {
         for observation in seen {
             self.observe(observation);
         }
@@ -96,9 +96,9 @@ impl Pictures {
                 if *local {
                     self.writes += 1;
                     if self.writes.is_multiple_of(self.one_in) {
-                        self.ways.insert(name, (observation.at, Vec::new()));
+                        self.propagations.insert(name, (observation.at, Vec::new()));
                     }
-                } else if let Some((began, arrived)) = self.ways.get_mut(&name) {
+                } else if let Some((began, arrived)) = self.propagations.get_mut(&name) {
                     arrived.push(observation.at.since(*began).as_secs_f64() * 1e3);
                 }
             }
@@ -118,8 +118,8 @@ impl Pictures {
         }
         let nothing = Clock::new();
         let lacks = |host: &Host| {
-            let held = world.node(*host)?.gossip().replica().clock().count_minus(&nothing);
-            Some(self.written.saturating_sub(held))
+            let stored = world.node(*host)?.gossip().replica().clock().count_minus(&nothing);
+            Some(self.written.saturating_sub(stored))
         };
         let row = self.rows.iter().map(lacks).collect();
         self.lacking.push((at, row));
@@ -129,7 +129,7 @@ impl Pictures {
     pub(crate) fn draw(&self, dir: &Path) -> Result<Vec<PathBuf>, String> {
         std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
         let mut drawn = Vec::new();
-        type Draw = fn(&Pictures, &Area<'_>) -> Result<(), Box<dyn std::error::Error>>;
+        type Draw = fn(&Plots, &Area<'_>) -> Result<(), Box<dyn std::error::Error>>;
         let all: [(&str, Draw); 3] = [
             ("phi.svg", Self::draw_phi),
             ("spread.svg", Self::draw_spread),
@@ -187,7 +187,7 @@ impl Pictures {
 
     /// How writes reach all hosts.
     fn draw_spread(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
-        let all = self.ways.values().flat_map(|(_, arrived)| arrived).copied();
+        let all = self.propagations.values().flat_map(|(_, arrived)| arrived).copied();
         let longest = all.clone().fold(10.0, f64::max) * 1.2;
         let mut chart = ChartBuilder::on(area)
             .caption(format!("hosts that hold a write, of {}", self.hosts), ("sans-serif", 20))
@@ -203,7 +203,7 @@ impl Pictures {
             .x_label_formatter(&|ms| format!("{ms:.0}"))
             .draw()?;
         let share = |n: usize| (n + 1) as f64 * 100.0 / f64::from(self.hosts.max(1));
-        for (_, arrived) in self.ways.values() {
+        for (_, arrived) in self.propagations.values() {
             let mut sorted = arrived.clone();
             sorted.sort_by(f64::total_cmp);
             let line = sorted.iter().enumerate().map(|(n, ms)| (ms.max(1.0), share(n + 1)));

@@ -1,9 +1,9 @@
 //! Output of the program.
 
 use crate::args::Args;
-use crate::many::Seed;
+use crate::sweep::SeedResult;
 use chinwag_sim::checkers::Violation;
-use chinwag_sim::figures::{Figures, Spread};
+use chinwag_sim::metrics::{Metrics, Percentiles};
 use chinwag_sim::plan::Plan;
 use chinwag_sim::run::Outcome;
 use chinwag_sim::world::Tally;
@@ -13,9 +13,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 /// Violations shown per seed; the first ones are the most useful.
-const SHOWN: usize = 5;
+const VIOLATIONS_SHOWN_MAX: usize = 5;
 /// Minimum fraction of seeds that must have exercised something, or the run fails.
-const COUNTED_SHARE_MIN: f64 = 0.5;
+const MEANINGFUL_SHARE_MIN: f64 = 0.5;
 
 /// Prints the report to stdout. A closed pipe is ignored.
 pub(crate) fn print(text: &str) {
@@ -23,7 +23,7 @@ pub(crate) fn print(text: &str) {
 }
 
 #[allow(clippy::print_stderr, reason = "prose goes to stderr, so that stdout is the report alone")]
-pub(crate) fn say(text: &str) {
+pub(crate) fn print_stderr(text: &str) {
     eprintln!("{}", text.trim_end());
 }
 
@@ -35,24 +35,24 @@ pub(crate) fn bar(len: u64, unit: &str) -> ProgressBar {
 }
 
 /// Describes a failed seed in a few lines.
-pub(crate) fn of_failed(outcome: &Outcome, replay: &str) -> String {
+pub(crate) fn describe_failure(outcome: &Outcome, replay: &str) -> String {
     let mut text = format!("seed {} failed:\n", outcome.seed);
     violations(&mut text, &outcome.failed);
-    let _ = writeln!(text, "  again: {replay}");
+    let _ = writeln!(text, "  replay: {replay}");
     text
 }
 
 fn violations(text: &mut String, failed: &[Violation]) {
-    for Violation { checker, at_ms, what } in failed.iter().take(SHOWN) {
+    for Violation { checker, at_ms, what } in failed.iter().take(VIOLATIONS_SHOWN_MAX) {
         let _ = writeln!(text, "  {checker}, at {:.3} s: {what}", *at_ms as f64 / 1e3);
     }
-    if failed.len() > SHOWN {
-        let _ = writeln!(text, "  and {} more", failed.len() - SHOWN);
+    if failed.len() > VIOLATIONS_SHOWN_MAX {
+        let _ = writeln!(text, "  and {} more", failed.len() - VIOLATIONS_SHOWN_MAX);
     }
 }
 
 /// Describes one run.
-pub(crate) fn of_one(plan: &Plan, outcome: &Outcome, took: Duration) -> String {
+pub(crate) fn describe_run(plan: &Plan, outcome: &Outcome, took: Duration) -> String {
     let mut text = String::new();
     let verdict = if outcome.failed.is_empty() { "passed" } else { "FAILED" };
     let _ = writeln!(
@@ -67,17 +67,17 @@ pub(crate) fn of_one(plan: &Plan, outcome: &Outcome, took: Duration) -> String {
         outcome.trace_hash
     );
     violations(&mut text, &outcome.failed);
-    figures(&mut text, &outcome.figures);
+    metrics(&mut text, &outcome.metrics);
     tally(&mut text, "exercised", &outcome.exercised);
     tally(&mut text, "checked", &outcome.checked);
     text
 }
 
-fn figures(text: &mut String, figures: &Figures) {
+fn metrics(text: &mut String, metrics: &Metrics) {
     let _ = writeln!(text, "\n  {:<26} {:>8} {:>8} {:>8} {:>8}", "", "median", "p99", "max", "of");
-    for (name, values) in figures.rows() {
-        match Spread::of(values) {
-            Some(Spread { count, median, p99, max }) => {
+    for (name, values) in metrics.rows() {
+        match Percentiles::of(values) {
+            Some(Percentiles { count, median, p99, max }) => {
                 let _ = writeln!(text, "  {name:<26} {median:>8} {p99:>8} {max:>8} {count:>8}");
             }
             None => {
@@ -88,7 +88,7 @@ fn figures(text: &mut String, figures: &Figures) {
     let _ = writeln!(
         text,
         "  false deaths {}, false suspicions {}",
-        figures.false_deaths, figures.false_suspicions
+        metrics.false_deaths, metrics.false_suspicions
     );
 }
 
@@ -100,29 +100,29 @@ fn tally(text: &mut String, title: &str, tally: &Tally) {
     text.push('\n');
 }
 
-fn json_of_figures(figures: &Figures) -> Value {
+fn metrics_to_json(metrics: &Metrics) -> Value {
     let mut map = Map::new();
-    for (name, values) in figures.rows() {
-        map.insert(name.to_owned(), json!(Spread::of(values)));
+    for (name, values) in metrics.rows() {
+        map.insert(name.to_owned(), json!(Percentiles::of(values)));
     }
-    map.insert("false_deaths".to_owned(), json!(figures.false_deaths));
-    map.insert("false_suspicions".to_owned(), json!(figures.false_suspicions));
+    map.insert("false_deaths".to_owned(), json!(metrics.false_deaths));
+    map.insert("false_suspicions".to_owned(), json!(metrics.false_suspicions));
     Value::Object(map)
 }
 
 /// One run as a JSON object.
-pub(crate) fn json_of_one(outcome: &Outcome, took: Duration) -> String {
+pub(crate) fn run_to_json(outcome: &Outcome, took: Duration) -> String {
     json!({
         "schema": "chinwag-sim/run/1",
         "seed": outcome.seed,
         "trace_hash": format!("{:016x}", outcome.trace_hash),
         "events": outcome.events,
         "failed": outcome.failed,
-        "converged_ms": outcome.figures.converged_ms.first(),
+        "converged_ms": outcome.metrics.converged_ms.first(),
         "virtual_ms": outcome.lasted.as_millis() as u64,
         "took_ms": took.as_millis() as u64,
-        "counts": outcome.counts(),
-        "figures": json_of_figures(&outcome.figures),
+        "meaningful": outcome.is_meaningful(),
+        "metrics": metrics_to_json(&outcome.metrics),
         "exercised": outcome.exercised,
         "checked": outcome.checked,
     })
@@ -132,42 +132,42 @@ pub(crate) fn json_of_one(outcome: &Outcome, took: Duration) -> String {
 /// The summary of many runs.
 pub(crate) struct Summary {
     seeds: usize,
-    counted: usize,
-    twice: usize,
+    meaningful: usize,
+    ran_twice: usize,
     differing: Vec<u64>,
     failed: Vec<(u64, Vec<Violation>)>,
     events: u64,
     /// Hash of all event hashes.
     trace_hash: u64,
-    figures: Figures,
+    metrics: Metrics,
     exercised: Tally,
     checked: Tally,
     hosts: Vec<u64>,
     took: Duration,
     /// Total time of all runs, summed over the cores.
-    worked: Duration,
+    cpu_time: Duration,
 }
 
 impl Summary {
-    pub(crate) fn of(all: &[Seed], took: Duration) -> Self {
+    pub(crate) fn of(all: &[SeedResult], took: Duration) -> Self {
         let mut summary = Summary {
             seeds: all.len(),
-            counted: 0,
-            twice: 0,
+            meaningful: 0,
+            ran_twice: 0,
             differing: Vec::new(),
             failed: Vec::new(),
             events: 0,
             trace_hash: 0,
-            figures: Figures::default(),
+            metrics: Metrics::default(),
             exercised: Tally::new(),
             checked: Tally::new(),
             hosts: Vec::new(),
             took,
-            worked: Duration::ZERO,
+            cpu_time: Duration::ZERO,
         };
-        for Seed { outcome, took, differs } in all {
-            summary.counted += usize::from(outcome.counts());
-            summary.twice += usize::from(differs.is_some());
+        for SeedResult { outcome, took, differs } in all {
+            summary.meaningful += usize::from(outcome.is_meaningful());
+            summary.ran_twice += usize::from(differs.is_some());
             if *differs == Some(true) {
                 summary.differing.push(outcome.seed);
             }
@@ -176,7 +176,7 @@ impl Summary {
             }
             summary.events += outcome.events;
             summary.trace_hash = summary.trace_hash.rotate_left(7) ^ outcome.trace_hash;
-            summary.figures.add(&outcome.figures);
+            summary.metrics.add(&outcome.metrics);
             for (into, from) in
                 [(&mut summary.exercised, &outcome.exercised), (&mut summary.checked, &outcome.checked)]
             {
@@ -185,7 +185,7 @@ impl Summary {
                 }
             }
             summary.hosts.extend(outcome.exercised.get("starts"));
-            summary.worked += *took;
+            summary.cpu_time += *took;
         }
         summary
     }
@@ -194,7 +194,7 @@ impl Summary {
     pub(crate) fn passed(&self) -> bool {
         self.failed.is_empty()
             && self.differing.is_empty()
-            && self.counted as f64 >= self.seeds as f64 * COUNTED_SHARE_MIN
+            && self.meaningful as f64 >= self.seeds as f64 * MEANINGFUL_SHARE_MIN
     }
 
     pub(crate) fn to_text(&self) -> String {
@@ -206,14 +206,14 @@ impl Summary {
             self.seeds - self.failed.len(),
             self.seeds,
             self.took.as_secs_f64(),
-            self.counted,
-            self.twice,
+            self.meaningful,
+            self.ran_twice,
             self.differing.len(),
             self.events,
-            (self.events as f64 / self.worked.as_secs_f64().max(1e-6)) as u64,
+            (self.events as f64 / self.cpu_time.as_secs_f64().max(1e-6)) as u64,
             self.trace_hash
         );
-        if let Some(hosts) = Spread::of(&self.hosts) {
+        if let Some(hosts) = Percentiles::of(&self.hosts) {
             let _ = writeln!(text, "hosts: {} in the median, {} at most", hosts.median, hosts.max);
         }
         for (seed, failed) in &self.failed {
@@ -228,7 +228,7 @@ impl Summary {
         for seed in &self.differing {
             let _ = writeln!(text, "seed {seed}: two runs differed");
         }
-        figures(&mut text, &self.figures);
+        metrics(&mut text, &self.metrics);
         tally(&mut text, "exercised", &self.exercised);
         tally(&mut text, "checked", &self.checked);
         text
@@ -238,22 +238,22 @@ impl Summary {
         let failed: Vec<Value> = self
             .failed
             .iter()
-            .map(|(seed, failed)| json!({ "seed": seed, "violations": failed, "again": args.replay(*seed) }))
+            .map(|(seed, failed)| json!({ "seed": seed, "violations": failed, "replay": args.replay(*seed) }))
             .collect();
         json!({
             "schema": "chinwag-sim/seeds/1",
             "seed": args.seed,
             "seeds": self.seeds,
-            "counted": self.counted,
-            "ran_twice": self.twice,
+            "meaningful": self.meaningful,
+            "ran_twice": self.ran_twice,
             "ran_differently": self.differing,
             "trace_hash": format!("{:016x}", self.trace_hash),
             "events": self.events,
-            "events_per_core_second": (self.events as f64 / self.worked.as_secs_f64().max(1e-6)) as u64,
+            "events_per_core_second": (self.events as f64 / self.cpu_time.as_secs_f64().max(1e-6)) as u64,
             "failed": failed,
-            "converged_ms": Spread::of(&self.figures.converged_ms),
+            "converged_ms": Percentiles::of(&self.metrics.converged_ms),
             "took_ms": self.took.as_millis() as u64,
-            "figures": json_of_figures(&self.figures),
+            "metrics": metrics_to_json(&self.metrics),
             "exercised": self.exercised,
             "checked": self.checked,
         })

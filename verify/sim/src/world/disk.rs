@@ -24,7 +24,7 @@ pub(crate) struct Disk {
     /// The writes that it contained before it was damaged.
     covered: Clock,
     /// The hosts that were ever stored as members, or that all hosts knew when this one joined.
-    pub(crate) acquainted: BTreeSet<Host>,
+    pub(crate) known_members: BTreeSet<Host>,
     /// The clock of a running transfer of whole cells.
     promised: Clock,
     /// Keys whose cells are damaged.
@@ -79,8 +79,8 @@ impl Disk {
     pub(crate) fn commit_records(&mut self, changes: &[(Id, Change)]) {
         for (id, change) in changes {
             match change {
-                Change::Write { entry: held, blob } => {
-                    self.records.insert(*id, (**held).clone());
+                Change::Write { entry, blob } => {
+                    self.records.insert(*id, (**entry).clone());
                     if let Some(bytes) = blob {
                         self.blobs.insert(*id, bytes.clone());
                     }
@@ -144,9 +144,9 @@ impl Disk {
         self.covers = replica.clock().clone();
         self.damaged = replica.damaged().cloned().collect();
         let blobs = &mut self.blobs;
-        self.records.retain(|id, held| {
+        self.records.retain(|id, entry| {
             let stays = !rng.random_bool(0.125);
-            if !stays && matches!(held.body, Body::Blob { .. }) {
+            if !stays && matches!(entry.body, Body::Blob { .. }) {
                 blobs.remove(id);
             }
             stays

@@ -2,7 +2,7 @@
 
 use super::World;
 use crate::observation::{Fact, Host};
-use crate::words::Line;
+use crate::trace::LineKind;
 use chinwag_base::limits;
 use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_gossip::Path;
@@ -12,9 +12,9 @@ use chinwag_node::{Event, Node};
 impl World {
     pub(crate) fn event(&mut self, host: Host, event: Event, node: &Node) {
         if self.is_traced()
-            && let Some(text) = crate::words::of_event(self, host, &event)
+            && let Some(text) = crate::trace::describe_event(self, host, &event)
         {
-            self.trace(Line::Event, &text);
+            self.trace(LineKind::Event, &text);
         }
         match event {
             Event::Membership(event) => self.membership_event(host, event),
@@ -28,34 +28,34 @@ impl World {
         use chinwag_membership::Event as E;
         match event {
             E::Alive { id, generation, incarnation, .. } => {
-                self.believed(host, id, State::Alive, Some(generation), Some(incarnation), false);
+                self.on_member_changed(host, id, State::Alive, Some(generation), Some(incarnation), false);
             }
             E::Tagged { .. } => self.count("tags_changed"),
             E::Suspect { id, incarnation, .. } => {
                 self.count("suspicions");
-                self.believed(host, id, State::Suspect, None, Some(incarnation), false);
+                self.on_member_changed(host, id, State::Suspect, None, Some(incarnation), false);
             }
             E::Down { id, incarnation, unverified, .. } => {
                 self.count("verdicts");
-                self.believed(host, id, State::Down, None, Some(incarnation), unverified);
+                self.on_member_changed(host, id, State::Down, None, Some(incarnation), unverified);
             }
-            E::Stopped { id, .. } => self.believed(host, id, State::Stopped, None, None, false),
+            E::Stopped { id, .. } => self.on_member_changed(host, id, State::Stopped, None, None, false),
             E::Expired { id, .. } => {
                 self.count("guests_ended");
                 if let Some(about) = self.host_of(&id) {
-                    self.observe(Fact::Reaped { host, about });
+                    self.observe(Fact::MemberRemoved { host, about });
                     self.observe(Fact::GuestEnded { host, about });
                 }
             }
             E::Left { id, .. } => {
                 if let Some(about) = self.host_of(&id) {
-                    self.observe(Fact::Reaped { host, about });
+                    self.observe(Fact::MemberRemoved { host, about });
                 }
             }
             E::Evicted { id, .. } => {
                 self.count("evictions");
                 if let Some(about) = self.host_of(&id) {
-                    self.observe(Fact::Reaped { host, about });
+                    self.observe(Fact::MemberRemoved { host, about });
                 }
             }
             E::Granted { .. } => self.count("grants"),
@@ -65,14 +65,16 @@ impl World {
             E::Conflict { .. } => {
                 // The daemon stops in this case and reports the reason.
                 self.count("key_conflicts");
-                let life = self.machines[host.index()].life;
-                self.queue.put(self.now, super::happening::Happening::Fails(host, life));
+                let process = self.machines[host.index()].process;
+                self.queue.put(self.now, super::sim_event::SimEvent::FatalError(host, process));
             }
             E::Outdated { generation } => {
                 self.count("generations_raised");
-                let life = self.machines[host.index()].life;
-                self.queue
-                    .put(self.now, super::happening::Happening::Outdated(host, life, generation.to_owned()));
+                let process = self.machines[host.index()].process;
+                self.queue.put(
+                    self.now,
+                    super::sim_event::SimEvent::Outdated(host, process, generation.to_owned()),
+                );
             }
             E::RecordRefused { .. } => self.count("member_records_refused"),
             E::FrameRefused { .. } => self.count("member_frames_refused"),
@@ -82,7 +84,7 @@ impl World {
         }
     }
 
-    fn believed(
+    fn on_member_changed(
         &mut self,
         host: Host,
         id: NodeId,
@@ -95,7 +97,7 @@ impl World {
             && about != host
         {
             self.machines[host.index()].shown.insert(about);
-            self.observe(Fact::Believed { host, about, state, generation, incarnation, unverified });
+            self.observe(Fact::MemberChanged { host, about, state, generation, incarnation, unverified });
         }
     }
 

@@ -1,10 +1,10 @@
 //! Faults: process starts and stops, pauses, cuts, disk damage.
 
 use super::disk::Disk;
-use super::happening::Happening;
-use super::machine::{Run, overlay};
+use super::machine::{ProcessState, overlay};
+use super::sim_event::SimEvent;
 use super::{World, clients};
-use crate::observation::{Damage, Fact, Host, Lost as LostWrite, Stop};
+use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
 use crate::plan::{Action, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
@@ -17,13 +17,13 @@ use std::sync::Arc;
 
 impl World {
     /// Executes one step of the plan.
-    pub(crate) fn act(&mut self, action: Action) {
+    pub(crate) fn run_action(&mut self, action: Action) {
         match action {
             Action::Write { host, ops, wait } => self.write(host, &ops, wait),
             Action::Put { host, record } => self.put(host, record),
             Action::Kill { host } => self.stop(host, Stop::Killed),
             Action::PowerCut { host } => self.stop(host, Stop::PowerCut),
-            Action::Stop { host } => self.give(host, chinwag_membership::Input::Stop),
+            Action::Stop { host } => self.feed(host, chinwag_membership::Input::Stop),
             Action::Leave { host, force } => self.leave(host, force),
             Action::DeleteRecord { host, record } => self.delete_record(host, record),
             Action::Skip { ms } => self.skip(std::time::Duration::from_millis(ms)),
@@ -34,9 +34,9 @@ impl World {
             Action::Pause { host } => self.pause(host),
             Action::Resume { host } => self.resume(host),
             Action::Cut { from, to } => self.cut(from, to),
-            Action::Mend { from, to } => self.mend(from, to),
-            Action::Partition { side } => self.part(&side),
-            Action::MendAll => self.mend_all(),
+            Action::Restore { from, to } => self.restore(from, to),
+            Action::Partition { side } => self.partition(&side),
+            Action::RestoreAll => self.restore_all(),
             Action::Reset { one, other } => self.reset(one, other),
             Action::Loss { share } => self.network.loss = share,
             Action::Clock { host, by_ms } => {
@@ -61,16 +61,17 @@ impl World {
     /// Starts a process, if none runs on the host.
     pub(crate) fn start(&mut self, host: Host, damage: Option<Damage>) {
         let machine = &self.machines[host.index()];
-        let before = machine.run;
-        let lacks_inviter =
-            before == Run::Never && self.plan.laptops.is_newcomer(host) && self.inviters(host).is_empty();
+        let before = machine.state;
+        let lacks_inviter = before == ProcessState::NotStarted
+            && self.plan.laptops.is_newcomer(host)
+            && self.inviters(host).is_empty();
         if machine.is_up() || machine.left.is_some() || lacks_inviter {
             return;
         }
         if let Some(how) = damage {
             self.damage(host, how);
         }
-        let life = self.next_life();
+        let process = self.next_process_id();
         let entropy = self.rng.random();
         let machine = &mut self.machines[host.index()];
         let wall = machine.wall(self.now);
@@ -83,10 +84,10 @@ impl World {
             ages: machine.disk.ages.clone(),
         };
         let mut config = self.config(host);
-        if let Some(saboteur) = &mut self.saboteur {
-            saboteur.start(host, &mut config, &mut generation, &mut recovered);
+        if let Some(interceptor) = &mut self.interceptor {
+            interceptor.start(host, &mut config, &mut generation, &mut recovered);
         }
-        let knows_somebody = !recovered.members.members.is_empty();
+        let knows_members = !recovered.members.members.is_empty();
         let machine = &mut self.machines[host.index()];
         let me = Identity {
             keypair: machine.keypair.clone(),
@@ -99,33 +100,33 @@ impl World {
         let seed = self.rng.random();
         let machine = &mut self.machines[host.index()];
         let (local, read_ms) = (machine.moment(self.now), self.plan.laptops.read_ms);
-        let node = if before != Run::Never && read_ms > 0 {
+        let node = if before != ProcessState::NotStarted && read_ms > 0 {
             let state = std::mem::take(&mut recovered.state);
             let (node, build) = Node::without_state(config, me, recovered, seed, local);
-            machine.reading = Some(Box::new(move || build(state)));
+            machine.pending_recovery = Some(Box::new(move || build(state)));
             let takes = std::time::Duration::from_millis(self.rng.random_range(0..read_ms));
-            self.queue.put(self.now + takes, Happening::Recover(host, life));
+            self.queue.put(self.now + takes, SimEvent::Recover(host, process));
             node
         } else {
             Node::new(config, me, recovered, seed, local)
         };
         machine.node = Some(Box::new(node));
-        machine.run = Run::Runs;
-        machine.life = life;
+        machine.state = ProcessState::Running;
+        machine.process = process;
         machine.shown.clear();
-        machine.restarted = (before != Run::Never).then_some(self.now);
+        machine.restarted = (before != ProcessState::NotStarted).then_some(self.now);
         machine.tick_at = None;
-        self.count(if before == Run::Never { "starts" } else { "restarts" });
+        self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });
         self.observe(Fact::Started { host });
-        if before == Run::Off(Stop::PowerCut) {
-            self.tell_of_new_kernel(host);
+        if before == ProcessState::Off(Stop::PowerCut) {
+            self.reset_stale_connections(host);
         }
         let wall = self.machines[host.index()].wall(self.now);
-        self.give(host, Input::Wall(wall));
+        self.feed(host, Input::Wall(wall));
         let phase = std::time::Duration::from_micros(self.rng.random_range(0..1_000_000));
-        self.queue.put(self.now + phase, Happening::Wall(host, life));
-        if !knows_somebody {
-            self.introduce(host);
+        self.queue.put(self.now + phase, SimEvent::Wall(host, process));
+        if !knows_members {
+            self.give_seed_address(host);
         }
     }
 
@@ -133,7 +134,7 @@ impl World {
         let mut membership = chinwag_membership::Config::new(overlay());
         membership.profile = self.plan.profile;
         membership.pool = self.pool.clone();
-        if self.plan.newer.contains(&host) {
+        if self.plan.newer_protocol.contains(&host) {
             membership.protocols = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION + 1);
         }
         let StatePlan { log_bytes, slice_bytes, checkpoint_rows, push_peers } = self.plan.state;
@@ -158,7 +159,7 @@ impl World {
         if synced && !machine.disk.full {
             if let Some((first, rows)) = batch {
                 machine.disk.commit(first, &rows);
-                self.note_durable(host, &rows);
+                self.archive_durable(host, &rows);
             }
             let machine = &mut self.machines[host.index()];
             machine.disk.commit_records(&changes);
@@ -172,9 +173,9 @@ impl World {
         if let Some(ages) = ages.filter(|_| is_stored) {
             machine.disk.ages = ages;
         }
-        machine.run = Run::Off(how);
+        machine.state = ProcessState::Off(how);
         machine.node = None;
-        machine.reading = None;
+        machine.pending_recovery = None;
         machine.tick_at = None;
         machine.inbox.clear();
         machine.waiting.clear();
@@ -189,16 +190,20 @@ impl World {
         self.observe(Fact::Stopped { host, how });
         for link in links.into_values() {
             match (how, self.plan.network.transport) {
-                (Stop::Clean, _) => self.tell_lost(link.connection, 1 - link.end, DisconnectCause::Closed),
+                (Stop::Clean, _) => {
+                    self.notify_closed(link.connection, 1 - link.end, DisconnectCause::Closed)
+                }
                 (Stop::Killed, Transport::Tcp | Transport::Datagrams) => {
                     let reason = if self.rng.random_bool(0.5) {
                         DisconnectCause::Reset
                     } else {
                         DisconnectCause::Closed
                     };
-                    self.tell_lost(link.connection, 1 - link.end, reason);
+                    self.notify_closed(link.connection, 1 - link.end, reason);
                 }
-                (Stop::Killed, Transport::Quic) | (Stop::PowerCut, _) => self.expect_idle(link.connection),
+                (Stop::Killed, Transport::Quic) | (Stop::PowerCut, _) => {
+                    self.schedule_idle_check(link.connection)
+                }
             }
         }
         if let Some(leaving) = self.machines[host.index()].left {
@@ -207,23 +212,23 @@ impl World {
     }
 
     /// A restarted kernel knows no old connections, and resets them when it receives a packet.
-    fn tell_of_new_kernel(&mut self, host: Host) {
+    fn reset_stale_connections(&mut self, host: Host) {
         if self.plan.network.transport == Transport::Quic {
             return;
         }
-        let life = self.machines[host.index()].life;
+        let process = self.machines[host.index()].process;
         let with_old = |peer: &Host| {
             let link = self.machines[peer.index()].links.get(&host)?;
-            (link.peer_life != life).then_some((link.connection, link.end))
+            (link.peer_process != process).then_some((link.connection, link.end))
         };
         let stale: Vec<_> = self.hosts().filter_map(|peer| with_old(&peer)).collect();
         for (connection, end) in stale {
-            self.tell_lost(connection, end, DisconnectCause::Reset);
+            self.notify_closed(connection, end, DisconnectCause::Reset);
         }
     }
 
     pub(crate) fn pause(&mut self, host: Host) {
-        if self.machines[host.index()].runs() {
+        if self.machines[host.index()].is_running() {
             self.suspend(host);
             self.count("pauses");
             self.observe(Fact::Paused { host });
@@ -231,7 +236,7 @@ impl World {
     }
 
     pub(crate) fn resume(&mut self, host: Host) {
-        if matches!(self.machines[host.index()].run, Run::Paused(_)) {
+        if matches!(self.machines[host.index()].state, ProcessState::Paused(_)) {
             self.observe(Fact::Resumed { host });
             self.wake(host);
         }
@@ -243,18 +248,18 @@ impl World {
             self.observe(Fact::Cut { from, to });
             let link = self.machines[from.index()].links.get(&to).map(|link| link.connection);
             if let Some(connection) = link {
-                self.expect_idle(connection);
+                self.schedule_idle_check(connection);
             }
         }
     }
 
-    pub(crate) fn mend(&mut self, from: Host, to: Host) {
+    pub(crate) fn restore(&mut self, from: Host, to: Host) {
         if self.network.cuts.remove(&(from, to)).is_some() {
-            self.observe(Fact::Mended { from, to });
+            self.observe(Fact::Restored { from, to });
         }
     }
 
-    fn part(&mut self, side: &[Host]) {
+    fn partition(&mut self, side: &[Host]) {
         self.count("partitions");
         let side: BTreeSet<Host> = side.iter().copied().collect();
         let others: Vec<Host> = self.hosts().filter(|host| !side.contains(host)).collect();
@@ -266,16 +271,16 @@ impl World {
         }
     }
 
-    pub(crate) fn mend_all(&mut self) {
+    pub(crate) fn restore_all(&mut self) {
         let cuts: Vec<(Host, Host)> = self.network.cuts.keys().copied().collect();
-        cuts.into_iter().for_each(|(from, to)| self.mend(from, to));
+        cuts.into_iter().for_each(|(from, to)| self.restore(from, to));
     }
 
     fn reset(&mut self, one: Host, other: Host) {
         let Some(link) = self.machines[one.index()].links.get(&other).copied() else { return };
         self.count("resets");
         for to in [0, 1] {
-            self.tell_lost(link.connection, to, DisconnectCause::Reset);
+            self.notify_closed(link.connection, to, DisconnectCause::Reset);
         }
     }
 
@@ -306,16 +311,16 @@ impl World {
         let records = &before.records;
         let mut lost: Vec<LostWrite> =
             self.archive.values().filter(is_gone).map(|entry| self.lost(entry)).collect();
-        for (id, held) in records {
-            let here = elements_of(held);
+        for (id, entry) in records {
+            let here = elements_of(entry);
             let elsewhere: BTreeSet<Value> = self
                 .honest()
                 .filter_map(|machine| machine.disk.records.get(id))
                 .flat_map(elements_of)
                 .collect();
-            let chinwag_dht::RecordKey::Cell(key) = &held.key else { continue };
+            let chinwag_dht::RecordKey::Cell(key) = &entry.key else { continue };
             let mut copies = self.honest().filter_map(|machine| machine.disk.records.get(id));
-            if held.is_tombstone() && !copies.any(IndexEntry::is_tombstone) {
+            if entry.is_tombstone() && !copies.any(IndexEntry::is_tombstone) {
                 lost.push(LostWrite { key: key.clone(), value: None, request: None });
             }
             for element in here.into_iter().filter(|element| !elsewhere.contains(element)) {
@@ -332,14 +337,14 @@ impl World {
             return Vec::new();
         }
         let records = self.machines[host.index()].disk.records.iter();
-        let restored = records.filter(|(id, held)| {
-            !held.is_tombstone() && before.records.get(id).is_none_or(IndexEntry::is_tombstone)
+        let restored = records.filter(|(id, entry)| {
+            !entry.is_tombstone() && before.records.get(id).is_none_or(IndexEntry::is_tombstone)
         });
         let is_deleted = |key: &Key| {
             self.plan.has(|it| matches!(it, Action::DeleteRecord { record, .. } if clients::key("rec", *record) == *key))
         };
         restored
-            .filter_map(|(_, held)| match &held.key {
+            .filter_map(|(_, entry)| match &entry.key {
                 RecordKey::Cell(key) if is_deleted(key) => {
                     Some(LostWrite { key: key.clone(), value: None, request: None })
                 }
@@ -360,7 +365,7 @@ impl World {
 
     /// Ends all faults: mends cuts, ends pauses, repairs disks, and starts the processes that are to return.
     pub(crate) fn heal(&mut self) {
-        self.mend_all();
+        self.restore_all();
         self.network.loss = self.plan.network.loss;
         for host in self.hosts() {
             self.resume(host);
@@ -371,26 +376,26 @@ impl World {
         retired.iter().for_each(|host| self.stop(*host, Stop::Killed));
         for host in self.hosts() {
             if !self.machines[host.index()].is_up() {
-                self.restart_or_give_up(host);
+                self.restart_or_abandon(host);
             }
         }
-        self.administer();
+        self.run_admin_tasks();
         self.observe(Fact::Healed);
         self.enter(super::finish::Stage::Mesh);
-        self.queue.put(self.now, Happening::Look);
+        self.queue.put(self.now, SimEvent::CheckProgress);
     }
 
     /// Starts the process of a host after the faults, unless the host is gone for good.
-    pub(super) fn restart_or_give_up(&mut self, host: Host) {
-        if self.plan.gone.contains(&host) || self.is_retired(host) {
-            self.give_up(host);
+    pub(super) fn restart_or_abandon(&mut self, host: Host) {
+        if self.plan.never_restarted.contains(&host) || self.is_retired(host) {
+            self.abandon_host(host);
         } else {
             self.start(host, None);
         }
     }
 
     /// Marks a host as permanently gone: writes that only its disk held are lost.
-    pub(crate) fn give_up(&mut self, host: Host) {
+    pub(crate) fn abandon_host(&mut self, host: Host) {
         self.disks_lost += 1;
         let disk = self.machines[host.index()].disk.clone();
         self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
@@ -407,8 +412,8 @@ impl World {
     }
 }
 
-fn elements_of(held: &chinwag_dht::IndexEntry) -> Vec<Value> {
-    match held.cell().and_then(chinwag_dht::Cell::read) {
+fn elements_of(entry: &chinwag_dht::IndexEntry) -> Vec<Value> {
+    match entry.cell().and_then(chinwag_dht::Cell::read) {
         Some(chinwag_crdt::Read::Set(elements)) => elements,
         _ => Vec::new(),
     }

@@ -1,11 +1,11 @@
 //! The end of a run: after healing, the nodes are watched until they agree, and then read.
 
 use super::World;
-use super::happening::Happening;
-use super::machine::Open;
+use super::machine::OpenRequest;
+use super::sim_event::SimEvent;
 use crate::checkers::ttl;
 use crate::observation::{Fact, Host};
-use crate::plan::{Action, Wish};
+use crate::plan::{Action, PlannedOp};
 use chinwag_base::{Digest, Key, Moment};
 use chinwag_crdt::Part;
 use chinwag_membership::State;
@@ -14,19 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Interval between checks of the nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// Limits for runs that don't finish by themselves. The limit for agreement must be at least as long as the checkers'
 /// time limits, because some of them treat missing values at the end as lost.
-const MESH_MAX: Duration = Duration::from_secs(240);
-const AGREE_MAX: Duration = Duration::from_secs(60);
-const READ_MAX: Duration = Duration::from_secs(20);
+const MESH_TIMEOUT: Duration = Duration::from_secs(240);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
 /// its own clock).
-const HOPE: Duration = Duration::from_secs(31);
+const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
 /// Longer than every ttl and than a tombstone's usual life. With the absences of a run it stays below a tombstone's longest life.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// How long equal states are watched after that year, in which expired values are deleted.
-const CALM_A_YEAR_LATER: Duration = Duration::from_secs(4);
+const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
 const READERS: usize = 3;
 
@@ -38,7 +38,7 @@ pub(crate) enum Stage {
     /// Everything is mended; the nodes connect.
     Mesh,
     /// All are connected; their states converge.
-    Agree,
+    Converge,
     /// Records are being read.
     Read,
     /// The run is over.
@@ -47,9 +47,9 @@ pub(crate) enum Stage {
 
 /// State between checks.
 #[derive(Debug, Default)]
-pub(crate) struct Looks {
+pub(crate) struct Progress {
     since: Duration,
-    summed: BTreeMap<Host, (Digest, Digest)>,
+    digests: BTreeMap<Host, (Digest, Digest)>,
     agreed_since: Option<Duration>,
     /// Whether a [`YEAR`] has passed since the first reads.
     is_a_year_later: bool,
@@ -57,58 +57,57 @@ pub(crate) struct Looks {
 
 impl World {
     /// Checks the nodes, and enters the next stage when its condition holds.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn check_progress(&mut self) {
         let elapsed = self.elapsed();
-        let in_stage = elapsed.saturating_sub(self.looks.since);
+        let in_stage = elapsed.saturating_sub(self.progress.since);
         match self.stage {
             Stage::Faults | Stage::Over => return,
             Stage::Mesh => {
                 if self.is_meshed() {
                     self.observe(Fact::Meshed);
-                    self.enter(Stage::Agree);
-                } else if in_stage > MESH_MAX {
-                    self.enter(Stage::Agree);
+                    self.enter(Stage::Converge);
+                } else if in_stage > MESH_TIMEOUT {
+                    self.enter(Stage::Converge);
                 }
             }
-            Stage::Agree => {
-                let agree = self.sum();
+            Stage::Converge => {
+                let agree = self.report_digests();
                 if !agree {
-                    self.looks.agreed_since = None;
-                } else if self.looks.agreed_since.is_none() {
-                    self.looks.agreed_since = Some(elapsed);
+                    self.progress.agreed_since = None;
+                } else if self.progress.agreed_since.is_none() {
+                    self.progress.agreed_since = Some(elapsed);
                 }
-                let calm = if self.looks.is_a_year_later {
-                    CALM_A_YEAR_LATER
+                let settle = if self.progress.is_a_year_later {
+                    SETTLE_A_YEAR_LATER
                 } else {
-                    Duration::from_millis(self.plan.calm_ms)
+                    Duration::from_millis(self.plan.settle_ms)
                 };
-                let is_calm = self.looks.agreed_since.is_some_and(|since| elapsed >= since + calm)
-                    && elapsed >= self.plan.heal() + calm
+                let is_settled = self.progress.agreed_since.is_some_and(|since| elapsed >= since + settle)
+                    && elapsed >= self.plan.heal() + settle
                     && self.is_handed_over()
                     && !self.may_expect_return();
-                if is_calm {
-                    self.call_roll();
+                if is_settled {
+                    self.check_reach();
                 }
-                let agree_max = AGREE_MAX.max(crate::run::patience(&self.plan).converged);
-                if is_calm || in_stage > agree_max + calm {
+                let converge_timeout = CONVERGE_TIMEOUT.max(crate::run::time_limits(&self.plan).converged);
+                if is_settled || in_stage > converge_timeout + settle {
                     self.read_records();
                     self.enter(Stage::Read);
                 }
             }
             Stage::Read => {
-                let open = self
-                    .machines
-                    .iter()
-                    .any(|m| m.open.values().any(|o| matches!(o, Open::Read(_) | Open::Reach { .. })));
-                let is_read = !open || in_stage > READ_MAX;
-                if is_read && self.has_expiries() && !self.looks.is_a_year_later {
-                    (self.looks.is_a_year_later, self.looks.agreed_since) = (true, None);
+                let open = self.machines.iter().any(|m| {
+                    m.open.values().any(|o| matches!(o, OpenRequest::Read(_) | OpenRequest::Reach { .. }))
+                });
+                let is_read = !open || in_stage > READ_TIMEOUT;
+                if is_read && self.has_expiries() && !self.progress.is_a_year_later {
+                    (self.progress.is_a_year_later, self.progress.agreed_since) = (true, None);
                     self.skip(YEAR);
                     self.observe(Fact::Healed);
                     self.enter(Stage::Mesh);
                 } else if is_read {
-                    self.sum();
-                    self.show_all();
+                    self.report_digests();
+                    self.report_final_state();
                     self.measure_traffic();
                     self.observe(Fact::Ended);
                     self.stage = Stage::Over;
@@ -117,20 +116,20 @@ impl World {
             }
         }
         self.reuse_connections();
-        self.queue.put(self.now + LOOK_EVERY, Happening::Look);
+        self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
     }
 
     /// Whether the plan makes values with a ttl, or tombstones. Then all stages are repeated a year later.
     fn has_expiries(&self) -> bool {
         self.plan.has(|action| match action {
-            Action::Write { ops, .. } => ops.iter().any(|wish| matches!(wish, Wish::Ttl(_))),
+            Action::Write { ops, .. } => ops.iter().any(|planned| matches!(planned, PlannedOp::Ttl(_))),
             action => matches!(action, Action::DeleteRecord { .. }),
         })
     }
 
     pub(super) fn enter(&mut self, stage: Stage) {
         self.stage = stage;
-        self.looks.since = self.elapsed();
+        self.progress.since = self.elapsed();
     }
 
     /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of
@@ -168,15 +167,15 @@ impl World {
     }
 
     /// Reports changed digests. Returns whether all are equal.
-    fn sum(&mut self) -> bool {
+    fn report_digests(&mut self) -> bool {
         let mut all = BTreeSet::new();
         for host in self.running() {
             let Some(node) = self.node(host) else { continue };
             let replica = node.gossip().replica();
-            let sums = (replica.digest(), replica.clock_digest());
-            all.insert(sums);
-            if self.looks.summed.insert(host, sums) != Some(sums) {
-                self.observe(Fact::Summed { host, state: sums.0, clock: sums.1 });
+            let digests = (replica.digest(), replica.clock_digest());
+            all.insert(digests);
+            if self.progress.digests.insert(host, digests) != Some(digests) {
+                self.observe(Fact::Digests { host, state: digests.0, clock: digests.1 });
             }
         }
         all.len() <= 1
@@ -193,8 +192,9 @@ impl World {
     /// Whether a node may still wait for a host that doesn't run.
     fn may_expect_return(&self) -> bool {
         let all_run = self.machines.iter().all(|machine| machine.is_up());
-        let hopes = |at: Moment| self.now < at + HOPE;
-        !all_run && self.machines.iter().any(|m| m.runs() && m.restarted.is_some_and(hopes))
+        let is_in_grace_period = |at: Moment| self.now < at + RETURN_GRACE_PERIOD;
+        !all_run
+            && self.machines.iter().any(|m| m.is_running() && m.restarted.is_some_and(is_in_grace_period))
     }
 
     fn read_records(&mut self) {
@@ -226,15 +226,15 @@ impl World {
     }
 
     /// Reports the state and beliefs of every node.
-    fn show_all(&mut self) {
+    fn report_final_state(&mut self) {
         let running = self.running();
         let keys = std::mem::take(&mut self.keys);
         for host in &running {
             for key in &keys {
                 let read = self.node(*host).and_then(|node| node.gossip().replica().get(key));
-                self.observe(Fact::Shown { host: *host, key: key.clone(), read });
+                self.observe(Fact::KeyRead { host: *host, key: key.clone(), read });
                 if key.namespace() == ttl::NAMESPACE && self.stores(*host, key) {
-                    self.observe(Fact::Kept { host: *host, key: key.clone() });
+                    self.observe(Fact::TtlValueLeft { host: *host, key: key.clone() });
                 }
             }
             let local = self.moment_of(*host);
@@ -244,7 +244,7 @@ impl World {
                 }
                 let id = self.id_of(about);
                 let state = self.node(*host).and_then(|n| n.membership().member(local, &id)).map(|m| m.state);
-                self.observe(Fact::Believes { host: *host, about, state });
+                self.observe(Fact::MemberSnapshot { host: *host, about, state });
             }
         }
     }

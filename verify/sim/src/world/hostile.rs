@@ -6,9 +6,9 @@
 use super::World;
 use super::machine::{FOUNDER, Machine, keypair, overlay};
 use crate::checkers::ttl;
-use crate::observation::{Fact, Host, Lost, Request};
-use crate::plan::{Hostile as Plan, HostileRole, Trick};
-use crate::sabotage::Saboteur;
+use crate::interceptor::Interceptor;
+use crate::observation::{Fact, Host, LostWrite, Request};
+use crate::plan::{Attack, Hostile as Plan, HostileRole};
 use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Role, Value};
 use chinwag_crdt::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Read, Replaced, Row, Signer, TransferContext,
@@ -27,7 +27,7 @@ pub(super) struct Hostiles(Vec<Hostile>);
 
 struct Hostile {
     host: Host,
-    tricks: Vec<Trick>,
+    attacks: Vec<Attack>,
     rng: ChaCha8Rng,
     /// The writes that it has received, by key, and the newest one of each process life.
     dots: BTreeMap<Key, Dots>,
@@ -37,25 +37,25 @@ struct Hostile {
 }
 
 impl Hostiles {
-    pub(super) fn saboteur(plans: &[Plan], seed: u64) -> Option<Box<dyn Saboteur>> {
+    pub(super) fn interceptor(plans: &[Plan], seed: u64) -> Option<Box<dyn Interceptor>> {
         let hostile = |plan: &Plan| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(100 + u64::from(plan.host.0));
             let (dots, clock) = Default::default();
-            Hostile { host: plan.host, tricks: plan.tricks.clone(), rng, dots, clock, last: 0 }
+            Hostile { host: plan.host, attacks: plan.attacks.clone(), rng, dots, clock, last: 0 }
         };
         let hostiles: Vec<Hostile> = plans.iter().map(hostile).collect();
-        (!hostiles.is_empty()).then(|| Box::new(Hostiles(hostiles)) as Box<dyn Saboteur>)
+        (!hostiles.is_empty()).then(|| Box::new(Hostiles(hostiles)) as Box<dyn Interceptor>)
     }
 }
 
-impl Saboteur for Hostiles {
+impl Interceptor for Hostiles {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Some(hostile) = self.0.iter_mut().find(|hostile| hostile.host == host)
             && let Input::Frame { lane, bytes, .. } = &input
         {
             match wire::decode(*lane, bytes) {
-                Ok(Frame::Gossip(message)) => hostile.listen(&message),
+                Ok(Frame::Gossip(message)) => hostile.track_entries(&message),
                 // It ignores evictions, and keeps dialling after its own.
                 Ok(Frame::Membership(chinwag_membership::Message::AccessChanges(_))) => return None,
                 _ => {}
@@ -79,15 +79,15 @@ fn frame(to: NodeId, message: Message) -> Output {
 }
 
 impl Hostile {
-    fn listen(&mut self, message: &Message) {
+    fn track_entries(&mut self, message: &Message) {
         for entry in message.bundles().iter().flat_map(|bundle| bundle.entries()) {
             self.clock.insert(entry.dot);
             self.dots.entry(entry.key.clone()).or_default().insert(entry.dot);
         }
     }
 
-    fn has(&mut self, trick: Trick) -> bool {
-        self.tricks.contains(&trick)
+    fn has(&mut self, attack: Attack) -> bool {
+        self.attacks.contains(&attack)
     }
 
     /// Changes or drops a frame, and sometimes adds another one to the same peer.
@@ -99,9 +99,9 @@ impl Hostile {
             _ => vec![Output::Send { to, lane, slot, bytes }],
         };
         if self.rng.random_bool(0.02)
-            && let Some(trick) = self.tricks.iter().copied().choose(&mut self.rng)
+            && let Some(attack) = self.attacks.iter().copied().choose(&mut self.rng)
         {
-            let messages = self.attack(trick);
+            let messages = self.attack(attack);
             outputs.extend(messages.into_iter().map(|message| frame(to, message)));
         }
         outputs
@@ -110,21 +110,21 @@ impl Hostile {
     /// What it sends instead of its node's message.
     fn change(&mut self, mut message: Message) -> Option<Message> {
         let is_likely = self.rng.random_bool(0.5);
-        let boasts = self.has(Trick::Boast) && self.rng.random_bool(0.2);
+        let overclaims = self.has(Attack::Overclaim) && self.rng.random_bool(0.2);
         match &mut message {
-            Message::Relay { .. } | Message::Push { .. } if self.has(Trick::Omit) && is_likely => {
+            Message::Relay { .. } | Message::Push { .. } if self.has(Attack::Omit) && is_likely => {
                 return None;
             }
-            Message::Chunk { bundles, cut, .. } if self.has(Trick::Omit) && is_likely => {
+            Message::Chunk { bundles, cut, .. } if self.has(Attack::Omit) && is_likely => {
                 bundles.clear();
                 *cut = self.rng.random_bool(0.5);
             }
-            Message::Ack { clock } if boasts => self.boast(clock),
-            Message::Report(report) if boasts => self.boast(&mut report.clock),
-            Message::Context { context: Some(promise), .. } if self.has(Trick::Erase) => {
-                self.boast(&mut promise.clock);
+            Message::Ack { clock } if overclaims => self.overclaim(clock),
+            Message::Report(report) if overclaims => self.overclaim(&mut report.clock),
+            Message::Context { context: Some(promise), .. } if self.has(Attack::Erase) => {
+                self.overclaim(&mut promise.clock);
             }
-            Message::Slice { slice, .. } if self.has(Trick::Erase) => {
+            Message::Slice { slice, .. } if self.has(Attack::Erase) => {
                 slice.cells.retain(|_| self.rng.random_bool(0.5));
             }
             _ => {}
@@ -133,7 +133,7 @@ impl Hostile {
     }
 
     /// Adds writes that it lacks, and some that don't exist yet.
-    fn boast(&mut self, clock: &mut Clock) {
+    fn overclaim(&mut self, clock: &mut Clock) {
         clock.merge(&self.clock);
         let replicas: Vec<ReplicaId> = clock.replicas().collect();
         for replica in replicas.into_iter().filter(|_| self.rng.random_bool(0.2)) {
@@ -143,29 +143,29 @@ impl Hostile {
     }
 
     /// Messages that no correct member sends.
-    fn attack(&mut self, trick: Trick) -> Vec<Message> {
+    fn attack(&mut self, attack: Attack) -> Vec<Message> {
         self.last += 1;
         let number = self.last as u32;
         let own = keypair(self.host);
-        match trick {
-            Trick::Omit | Trick::Boast => vec![Message::Ack { clock: self.clock.clone() }],
-            Trick::Erase => {
+        match attack {
+            Attack::Omit | Attack::Overclaim => vec![Message::Ack { clock: self.clock.clone() }],
+            Attack::Erase => {
                 let promise =
                     Some(TransferContext { clock: self.clock.clone(), ..TransferContext::default() });
                 vec![Message::Context { number, context: promise, cells: 0, symbols: Vec::new() }]
             }
-            Trick::Forge => {
+            Attack::Forge => {
                 let others = self.clock.replicas().filter(|replica| replica.node != own.id());
                 let Some(author) = others.choose(&mut self.rng) else { return Vec::new() };
                 let dot = Dot::new(author, self.clock.last(author) + 1);
                 vec![relay(self.entry(dot).into_iter().map(|entry| signed(&own, entry)).collect())]
             }
-            Trick::Write => {
+            Attack::Write => {
                 let replica = ReplicaId { node: own.id(), generation: Generation::new(u64::MAX - 1) };
                 let entry = self.entry(Dot::new(replica, self.last));
                 vec![relay(entry.into_iter().map(|entry| signed(&own, entry)).collect())]
             }
-            Trick::Invent => {
+            Attack::Invent => {
                 let invented = Keypair::from_secret([100 + self.rng.random_range(0..4); 32]);
                 let author = if self.rng.random_bool(0.5) { own } else { invented };
                 // Each run is short, and every clock has every process life for ever.
@@ -173,17 +173,17 @@ impl Hostile {
                 let dot = Dot::new(ReplicaId { node: author.id(), generation }, self.last);
                 vec![relay(self.entry(dot).into_iter().map(|entry| signed(&author, entry)).collect())]
             }
-            Trick::Flood => {
+            Attack::Flood => {
                 let mut spans = Spans::default();
                 let replica = self.clock.replicas().choose(&mut self.rng);
                 replica.into_iter().for_each(|replica| _ = spans.insert(Dot::new(replica, 1)));
-                let questions = [
+                let requests = [
                     Message::Open { number, symbols: 64, repair: false },
                     Message::NextSlice { number, after: None },
                     Message::Want { chunk: number, spans },
                     Message::WantClock,
                 ];
-                questions.into_iter().cycle().take(8).collect()
+                requests.into_iter().cycle().take(8).collect()
             }
         }
     }
@@ -242,13 +242,13 @@ impl World {
     }
 
     /// Adds the writes in these rows, which a disk has written, to the archive.
-    pub(crate) fn note_durable(&mut self, host: Host, rows: &[Row]) {
+    pub(crate) fn archive_durable(&mut self, host: Host, rows: &[Row]) {
         if self.plan.is_hostile(host) {
-            return self.note_hostile_writes(host, rows);
+            return self.archive_hostile_writes(host, rows);
         }
         for entry in entries(rows) {
             if !self.plan.hostile.is_empty() {
-                self.judge(host, entry);
+                self.check_authorship(host, entry);
             }
             let is_own = entry.dot.replica.node == self.id_of(host) && !self.archive.contains_key(&entry.dot);
             if is_own && entry.only_removes() && entry.key.namespace() == ttl::NAMESPACE {
@@ -259,25 +259,25 @@ impl World {
     }
 
     /// A hostile write that only hostile members have stored still reaches the others, as part of whole cells.
-    fn note_hostile_writes(&mut self, host: Host, rows: &[Row]) {
+    fn archive_hostile_writes(&mut self, host: Host, rows: &[Row]) {
         for entry in entries(rows) {
             let author = self.host_of(&entry.dot.replica.node);
             let is_hostile = author.is_none_or(|author| self.plan.is_hostile(author));
             if is_hostile && !self.archive.contains_key(&entry.dot) {
-                self.follow(host, entry);
+                self.account_for_hostile_write(host, entry);
                 self.archive.insert(entry.dot, entry.clone());
             }
         }
     }
 
-    fn judge(&mut self, host: Host, entry: &Arc<Entry>) {
+    fn check_authorship(&mut self, host: Host, entry: &Arc<Entry>) {
         let known = self.archive.get(&entry.dot).cloned();
         let author = self.host_of(&entry.dot.replica.node);
         if let Some(author) = author.filter(|author| !self.plan.is_hostile(*author)) {
             // A correct member's write is durable there first.
-            let is_genuine = known.as_ref().map_or(author == host, |known| known == entry);
-            self.observe(Fact::Stored { host, is_genuine });
-            if known.is_none() && self.doomed.contains(&entry.dot) {
+            let is_authentic = known.as_ref().map_or(author == host, |known| known == entry);
+            self.observe(Fact::EntryStored { host, is_authentic });
+            if known.is_none() && self.removed_in_advance.contains(&entry.dot) {
                 let lost = vec![self.lost(entry)];
                 self.observe(Fact::Damaged { host, how: None, lost });
             }
@@ -289,15 +289,15 @@ impl World {
             Some(author) => role(&self.plan, author).may_write(),
             None => hostile.any(|host| role(&self.plan, host).may_write()),
         };
-        self.observe(Fact::Stored { host, is_genuine: may_write });
+        self.observe(Fact::EntryStored { host, is_authentic: may_write });
         if known.is_none() && may_write {
             self.count("hostile_writes");
-            self.follow(host, entry);
+            self.account_for_hostile_write(host, entry);
         }
     }
 
     /// Accounts for a hostile write like for one of a client that got no answer.
-    fn follow(&mut self, host: Host, entry: &Arc<Entry>) {
+    fn account_for_hostile_write(&mut self, host: Host, entry: &Arc<Entry>) {
         self.keys.insert(entry.key.clone());
         let key = entry.key.clone();
         let op = match &entry.effect {
@@ -308,18 +308,18 @@ impl World {
         if let Some(op) = op {
             self.requests += 1;
             let request = Request(self.requests);
-            self.observe(Fact::Asked { request, host, ops: Arc::from([op]) });
+            self.observe(Fact::WriteRequested { request, host, ops: Arc::from([op]) });
         }
         let removed: Vec<Arc<Entry>> =
             entry.removed.iter().filter_map(|dot| self.archive.get(&dot)).cloned().collect();
-        self.doomed.extend(entry.removed.iter().filter(|dot| !self.archive.contains_key(dot)));
+        self.removed_in_advance.extend(entry.removed.iter().filter(|dot| !self.archive.contains_key(dot)));
         let lost = removed.iter().map(|entry| self.lost(entry)).collect();
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
     /// Values that whole cells are about to take away here, and that are saved before. Their loss is excused only if a
     /// hostile member may write.
-    pub(crate) fn note_replaced(&mut self, host: Host, replaced: &[Replaced]) {
+    pub(crate) fn track_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
             return;
         }
@@ -330,7 +330,7 @@ impl World {
                 Read::Set(elements) => elements.iter().cloned().map(Some).collect(),
                 _ => vec![None],
             };
-            lost.extend(values.into_iter().map(|value| Lost { key: key.clone(), value, request: None }));
+            lost.extend(values.into_iter().map(|value| LostWrite { key: key.clone(), value, request: None }));
         }
         self.saved.insert(host, lost.clone());
         if !lost.is_empty() && self.plan.has_hostile_writer() {
@@ -363,13 +363,13 @@ impl World {
     }
 
     /// Reports which of the values from before a commit are gone.
-    pub(super) fn note_erased(&mut self, host: Host, before: &BTreeSet<Dot>, saved: Vec<Lost>) {
+    pub(super) fn report_erased(&mut self, host: Host, before: &BTreeSet<Dot>, saved: Vec<LostWrite>) {
         if before.is_empty() {
             return;
         }
         let after = self.dots_in_cells(host);
-        let gone = before.difference(&after).filter_map(|dot| self.archive.get(dot));
-        let erased = gone.map(|entry| self.lost(entry)).filter(|lost| lost.value.is_some()).collect();
+        let missing = before.difference(&after).filter_map(|dot| self.archive.get(dot));
+        let erased = missing.map(|entry| self.lost(entry)).filter(|lost| lost.value.is_some()).collect();
         self.observe(Fact::Erased { host, erased, saved });
     }
 }
@@ -377,12 +377,12 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::swarm::{Wishes, draw};
+    use crate::swarm::{Overrides, draw};
 
     #[test]
     fn a_hostile_write_that_only_a_hostile_member_has_stored_counts_as_requested() {
-        let mut plan = draw(1, &Wishes { hosts: Some(4), quiet: true, ..Wishes::default() });
-        let hostile = |n| Plan { host: Host(n), role: HostileRole::Member, tricks: Vec::new() };
+        let mut plan = draw(1, &Overrides { hosts: Some(4), quiet: true, ..Overrides::default() });
+        let hostile = |n| Plan { host: Host(n), role: HostileRole::Member, attacks: Vec::new() };
         plan.hostile = vec![hostile(1), hostile(2)];
         let mut world = World::new(plan);
         let mut requests_after_write_of = |author: Host| {
@@ -390,8 +390,8 @@ mod tests {
             let effect = Effect::Set { value: Value::new(b"v".as_slice()).unwrap() };
             let (dot, key) = (Dot::new(replica, 1), "reg/0".parse().unwrap());
             let entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed: Dots::new() };
-            world.note_durable(Host(2), &[Row::Bundle(signed(&keypair(author), entry))]);
-            world.observed().filter(|seen| matches!(seen.fact, Fact::Asked { .. })).count()
+            world.archive_durable(Host(2), &[Row::Bundle(signed(&keypair(author), entry))]);
+            world.observed().filter(|seen| matches!(seen.fact, Fact::WriteRequested { .. })).count()
         };
         assert_eq!(requests_after_write_of(Host(1)), 1);
         assert_eq!(requests_after_write_of(Host(3)), 0, "a write in a correct member's name has no excuse");

@@ -6,8 +6,8 @@
 //! *process life* of a peer ends those to the earlier one.
 
 use super::World;
-use super::happening::{ConnectionId, Happening, Life};
-use super::machine::{Link, Run};
+use super::machine::{Link, ProcessState};
+use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Fact, Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
@@ -17,9 +17,9 @@ use chinwag_node::{Input, Node};
 use std::time::Duration;
 
 /// Time-out of a dial.
-const DIAL_MAX: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waits before an unanswered dial is retried.
-const DIAL_AGAIN: [Duration; 3] =
+const DIAL_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 /// Idle time-out of a QUIC connection.
 const QUIC_IDLE: Duration = Duration::from_secs(8);
@@ -33,9 +33,10 @@ impl World {
         let (host, peer) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
         let machine = &self.machines[host.index()];
         let link = machine.links.get(&peer)?;
-        let is_this_life = machine.life == connection.lives[to as usize] && machine.is_up();
+        let is_this_process = machine.process == connection.processes[to as usize] && machine.is_up();
         // Frames in flight on a replaced connection are still delivered.
-        (is_this_life && link.peer_life == connection.lives[1 - to as usize]).then_some((host, peer))
+        (is_this_process && link.peer_process == connection.processes[1 - to as usize])
+            .then_some((host, peer))
     }
 
     pub(crate) fn send(
@@ -63,16 +64,16 @@ impl World {
         self.dials += 1;
         self.count("dials");
         let dial = self.dials;
-        let life = self.machines[from.index()].life;
+        let process = self.machines[from.index()].process;
         let Some(to) = self.host_of(&peer) else {
             // Unknown id: behaves as if its host were gone.
             return;
         };
         self.machines[from.index()].dials.insert(to, dial);
         let at = self.now + self.latency(from, to);
-        self.queue.put(at, Happening::Dialled { from, to, dial, attempt: 0 });
-        let fails = Happening::DialFailed { host: from, life, peer: to, dial, why: DialFailure::TimedOut };
-        self.queue.put(self.now + DIAL_MAX, fails);
+        self.queue.put(at, SimEvent::Dialled { from, to, dial, attempt: 0 });
+        let fails = SimEvent::DialFailed { host: from, process, peer: to, dial, why: DialFailure::TimedOut };
+        self.queue.put(self.now + DIAL_TIMEOUT, fails);
     }
 
     pub(crate) fn on_dialled(&mut self, from: Host, to: Host, dial: u64, attempt: u8) {
@@ -82,44 +83,50 @@ impl World {
         }
         let lost = self.network.loss > 0.0 && rand::RngExt::random_bool(&mut self.rng, self.network.loss);
         let passes = !lost && !self.network.is_cut(from, to) && !self.network.is_cut(to, from);
-        let again = |world: &mut World| {
-            if let Some(wait) = DIAL_AGAIN.get(attempt as usize) {
+        let retry = |world: &mut World| {
+            if let Some(wait) = DIAL_RETRY_DELAYS.get(attempt as usize) {
                 world
                     .queue
-                    .put(world.now + *wait, Happening::Dialled { from, to, dial, attempt: attempt + 1 });
+                    .put(world.now + *wait, SimEvent::Dialled { from, to, dial, attempt: attempt + 1 });
             }
         };
-        match self.machines[to.index()].run {
-            _ if !passes => again(self),
-            Run::Paused(_) => {
-                self.machines[to.index()].inbox.push(Happening::Dialled { from, to, dial, attempt })
+        match self.machines[to.index()].state {
+            _ if !passes => retry(self),
+            ProcessState::Paused(_) => {
+                self.machines[to.index()].inbox.push(SimEvent::Dialled { from, to, dial, attempt })
             }
-            Run::Never | Run::Off(Stop::PowerCut) => again(self),
-            Run::Off(Stop::Killed | Stop::Clean) => {
+            ProcessState::NotStarted | ProcessState::Off(Stop::PowerCut) => retry(self),
+            ProcessState::Off(Stop::Killed | Stop::Clean) => {
                 if self.plan.network.transport != Transport::Quic {
-                    let (life, at) = (self.machines[from.index()].life, self.now + self.latency(to, from));
+                    let (process, at) =
+                        (self.machines[from.index()].process, self.now + self.latency(to, from));
                     let why = DialFailure::Refused;
-                    self.queue.put(at, Happening::DialFailed { host: from, life, peer: to, dial, why });
+                    self.queue.put(at, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
                 }
             }
-            Run::Runs => {
+            ProcessState::Running => {
                 // Encryption, lanes and the exchange of grants take two more round trips.
                 let takes: Duration = (0..2).map(|_| self.latency(to, from) + self.latency(from, to)).sum();
-                let lives = (self.machines[from.index()].life, self.machines[to.index()].life);
-                self.queue.put(self.now + takes, Happening::Admitted { from, to, dial, lives });
+                let processes = (self.machines[from.index()].process, self.machines[to.index()].process);
+                self.queue.put(self.now + takes, SimEvent::Admitted { from, to, dial, processes });
             }
         }
     }
 
-    pub(crate) fn on_admitted(&mut self, from: Host, to: Host, dial: u64, lives: (Life, Life)) {
-        let is_current = self.is_alive(from, lives.0)
-            && self.is_alive(to, lives.1)
+    pub(crate) fn on_admitted(&mut self, from: Host, to: Host, dial: u64, processes: (ProcessId, ProcessId)) {
+        let is_current = self.is_alive(from, processes.0)
+            && self.is_alive(to, processes.1)
             && self.machines[from.index()].dials.get(&to) == Some(&dial);
         if !is_current || self.network.is_cut(from, to) || self.network.is_cut(to, from) {
             return;
         }
-        if let Some(paused) = [from, to].into_iter().find(|host| !self.machines[host.index()].runs()) {
-            return self.machines[paused.index()].inbox.push(Happening::Admitted { from, to, dial, lives });
+        if let Some(paused) = [from, to].into_iter().find(|host| !self.machines[host.index()].is_running()) {
+            return self.machines[paused.index()].inbox.push(SimEvent::Admitted {
+                from,
+                to,
+                dial,
+                processes,
+            });
         }
         if self.refuses(from, to) || self.refuses(to, from) {
             self.count("evicted_refused");
@@ -128,52 +135,54 @@ impl World {
                     self.observe(Fact::GuestEnded { host, about });
                 }
             }
-            let (life, why) = (lives.0, DialFailure::Denied("evicted".to_owned()));
-            return self.queue.put(self.now, Happening::DialFailed { host: from, life, peer: to, dial, why });
+            let (process, why) = (processes.0, DialFailure::Denied("evicted".to_owned()));
+            return self
+                .queue
+                .put(self.now, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
         }
         if self.machines[to.index()].links.len() >= CONNECTIONS_INBOUND_MAX
             && !self.machines[to.index()].links.contains_key(&from)
         {
             self.count("connections_refused");
-            let (life, why) = (lives.0, DialFailure::Other);
+            let (process, why) = (processes.0, DialFailure::Other);
             let at = self.now + self.latency(to, from);
-            return self.queue.put(at, Happening::DialFailed { host: from, life, peer: to, dial, why });
+            return self.queue.put(at, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
         }
         self.machines[from.index()].dials.remove(&to);
-        if self.are_connected(from, to, lives) {
+        if self.are_connected(from, to, processes) {
             // Both hosts dialled. One connection is retired, and its frames in flight are still delivered.
             return self.count("dialled_at_once");
         }
         self.count("connections");
-        let connection = self.network.open([from, to], [lives.0, lives.1]);
-        let mut told = Vec::new();
-        for (end, host, peer, peer_life) in [(0, from, to, lives.1), (1, to, from, lives.0)] {
-            let link = Link { connection, end, peer_life };
+        let connection = self.network.open([from, to], [processes.0, processes.1]);
+        let mut inputs = Vec::new();
+        for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
+            let link = Link { connection, end, peer_process };
             let before = self.machines[host.index()].links.insert(peer, link);
             let grant = Box::new(self.machines[peer.index()].grant.clone());
             let peer = self.id_of(peer);
             match before {
-                Some(before) if before.peer_life == peer_life => {}
+                Some(before) if before.peer_process == peer_process => {}
                 Some(_) => {
-                    told.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
-                    told.push((host, Input::Connected { peer, grant }));
+                    inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
+                    inputs.push((host, Input::Connected { peer, grant }));
                 }
-                None => told.push((host, Input::Connected { peer, grant })),
+                None => inputs.push((host, Input::Connected { peer, grant })),
             }
             if let Some(before) = before {
                 self.forget_connection(before.connection);
             }
         }
-        for (host, input) in told {
-            self.give(host, input);
+        for (host, input) in inputs {
+            self.feed(host, input);
         }
     }
 
     /// Whether the processes at both ends share one connection.
-    fn are_connected(&self, one: Host, other: Host, lives: (Life, Life)) -> bool {
+    fn are_connected(&self, one: Host, other: Host, processes: (ProcessId, ProcessId)) -> bool {
         let link = |from: Host, to: Host| self.machines[from.index()].links.get(&to);
         link(one, other).zip(link(other, one)).is_some_and(|(a, b)| {
-            a.connection == b.connection && (a.peer_life, b.peer_life) == (lives.1, lives.0)
+            a.connection == b.connection && (a.peer_process, b.peer_process) == (processes.1, processes.0)
         })
     }
 
@@ -182,21 +191,21 @@ impl World {
         let Some(peer) = self.host_of(&peer) else { return };
         self.machines[host.index()].dials.remove(&peer);
         let Some(link) = self.machines[host.index()].links.remove(&peer) else { return };
-        self.tell_lost(link.connection, 1 - link.end, DisconnectCause::Closed);
+        self.notify_closed(link.connection, 1 - link.end, DisconnectCause::Closed);
         let peer = self.id_of(peer);
-        self.give(host, Input::Disconnected { peer, reason: DisconnectCause::Local });
+        self.feed(host, Input::Disconnected { peer, reason: DisconnectCause::Local });
         self.forget_connection(link.connection);
     }
 
     /// Notifies the other end of a closed connection. If the link is cut, it times out instead.
-    pub(crate) fn tell_lost(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
+    pub(crate) fn notify_closed(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
         let Some(connection) = self.network.get(id) else { return };
         let (host, from) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
         if self.network.is_cut(from, host) {
-            self.expect_idle(id);
+            self.schedule_idle_check(id);
         } else {
             let at = self.now + self.latency(from, host);
-            self.queue.put(at, Happening::Lost { connection: id, to, reason });
+            self.queue.put(at, SimEvent::Lost { connection: id, to, reason });
         }
     }
 
@@ -205,18 +214,18 @@ impl World {
         if self.machines[host.index()].links.get(&peer).is_none_or(|link| link.connection != id) {
             return;
         }
-        if matches!(self.machines[host.index()].run, Run::Paused(_)) {
-            return self.machines[host.index()].inbox.push(Happening::Lost { connection: id, to, reason });
+        if matches!(self.machines[host.index()].state, ProcessState::Paused(_)) {
+            return self.machines[host.index()].inbox.push(SimEvent::Lost { connection: id, to, reason });
         }
         self.machines[host.index()].links.remove(&peer);
         let peer = self.id_of(peer);
-        self.give(host, Input::Disconnected { peer, reason });
+        self.feed(host, Input::Disconnected { peer, reason });
         self.forget_connection(id);
     }
 
     /// Schedules a check for an idle connection.
-    pub(crate) fn expect_idle(&mut self, id: ConnectionId) {
-        self.queue.put(self.now + self.idle_max(), Happening::Idle { connection: id });
+    pub(crate) fn schedule_idle_check(&mut self, id: ConnectionId) {
+        self.queue.put(self.now + self.idle_max(), SimEvent::Idle { connection: id });
     }
 
     fn idle_max(&self) -> Duration {
@@ -226,13 +235,14 @@ impl World {
     /// Ends a connection to a dead process, or one whose links have been cut for too long.
     pub(crate) fn on_idle(&mut self, id: ConnectionId) {
         let Some(connection) = self.network.get(id) else { return };
-        let (hosts, lives) = (connection.hosts, connection.lives);
+        let (hosts, processes) = (connection.hosts, connection.processes);
         let since = self.now - self.idle_max();
         for to in [0u8, 1] {
             let (host, peer) = (hosts[to as usize], hosts[1 - to as usize]);
-            let gone = !self.is_alive(peer, lives[1 - to as usize])
+            let is_closed = !self.is_alive(peer, processes[1 - to as usize])
                 || self.machines[peer.index()].links.get(&host).is_none_or(|link| link.connection != id);
-            if gone || self.is_silent_since(peer, host, since) || self.is_silent_since(host, peer, since) {
+            if is_closed || self.is_silent_since(peer, host, since) || self.is_silent_since(host, peer, since)
+            {
                 self.on_lost(id, to, DisconnectCause::TimedOut);
             }
         }

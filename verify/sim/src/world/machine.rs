@@ -1,8 +1,8 @@
 //! One host: its process, disk, clocks, and connections.
 
 use super::disk::Disk;
-use super::happening::{ConnectionId, Happening, Life};
 use super::members::Leaving;
+use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Request, Stop};
 use crate::plan::{Plan, WaitFor};
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
@@ -15,11 +15,11 @@ use std::time::Duration;
 
 /// The state of a host's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Run {
+pub(crate) enum ProcessState {
     /// Not started yet.
-    Never,
+    NotStarted,
     /// Running.
-    Runs,
+    Running,
     /// Suspended since this reading of its monotonic clock; arriving frames are queued.
     Paused(Moment),
     /// Ended.
@@ -33,12 +33,12 @@ pub(crate) struct Link {
     /// Which end of the connection this host is.
     pub(crate) end: u8,
     /// The process life at the other end.
-    pub(crate) peer_life: Life,
+    pub(crate) peer_process: ProcessId,
 }
 
 /// A client's open request, by its number at the node.
 #[derive(Debug, Clone)]
-pub(crate) enum Open {
+pub(crate) enum OpenRequest {
     Write(Request, WaitFor),
     Await {
         request: Request,
@@ -60,11 +60,11 @@ pub(crate) struct Machine {
     pub(crate) grant: Grant,
     pub(crate) name: Name,
     pub(crate) address: Address,
-    pub(crate) run: Run,
+    pub(crate) state: ProcessState,
     pub(crate) node: Option<Box<Node>>,
     /// Between the two steps of a start: returns the replicated state.
-    pub(crate) reading: Option<Box<dyn FnOnce() -> Gossip>>,
-    pub(crate) life: Life,
+    pub(crate) pending_recovery: Option<Box<dyn FnOnce() -> Gossip>>,
+    pub(crate) process: ProcessId,
     /// The hosts that its current process has shown as members.
     pub(crate) shown: BTreeSet<Host>,
     /// Set once its node has left. The end of the process then erases the key and the disk.
@@ -81,12 +81,12 @@ pub(crate) struct Machine {
     /// When its next deadline check is due.
     pub(crate) tick_at: Option<Moment>,
     /// Frames that arrived while it was paused.
-    pub(crate) inbox: Vec<Happening>,
+    pub(crate) inbox: Vec<SimEvent>,
     /// Other inputs that arrived while it was paused.
     pub(crate) waiting: Vec<chinwag_node::Input>,
     pub(crate) links: BTreeMap<Host, Link>,
     pub(crate) dials: BTreeMap<Host, u64>,
-    pub(crate) open: BTreeMap<u64, Open>,
+    pub(crate) open: BTreeMap<u64, OpenRequest>,
     /// Commits in progress, not known to be durable.
     pub(crate) unsynced: Option<(u64, Vec<Row>)>,
     pub(crate) unsynced_records: Vec<(Id, Change)>,
@@ -146,10 +146,10 @@ impl Machine {
             grant,
             name: named.to_string().parse().expect("a name, because it is a letter and a number"),
             address: Address::new(chinwag_base::address::Transport::Tcp, (ip, 7171).into()),
-            run: Run::Never,
+            state: ProcessState::NotStarted,
             node: None,
-            reading: None,
-            life: 0,
+            pending_recovery: None,
+            process: 0,
             shown: BTreeSet::new(),
             left: None,
             restarted: None,
@@ -168,13 +168,13 @@ impl Machine {
         }
     }
 
-    pub(crate) fn runs(&self) -> bool {
-        self.run == Run::Runs
+    pub(crate) fn is_running(&self) -> bool {
+        self.state == ProcessState::Running
     }
 
     /// Whether its process runs and has read its keys.
-    pub(crate) fn serves(&self) -> bool {
-        self.runs() && self.reading.is_none()
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_running() && self.pending_recovery.is_none()
     }
 
     /// Advances both clocks.
@@ -185,7 +185,7 @@ impl Machine {
 
     /// Whether a process exists, running or paused.
     pub(crate) fn is_up(&self) -> bool {
-        matches!(self.run, Run::Runs | Run::Paused(_))
+        matches!(self.state, ProcessState::Running | ProcessState::Paused(_))
     }
 
     /// The reading of its monotonic clock.

@@ -3,7 +3,7 @@
 //! The founder signs grants and evictions. Each host refuses removed nodes by its node's roll, as the daemon's admission does.
 
 use super::World;
-use super::machine::{FOUNDER, Open, grant_by_founder};
+use super::machine::{FOUNDER, OpenRequest, grant_by_founder};
 use crate::observation::{Damage, Fact, Host};
 use chinwag_base::{AccessChange, AccessList, Removal, RequestId, Role};
 use chinwag_node::{Input, LeaveError, Left};
@@ -34,44 +34,44 @@ impl World {
     }
 
     /// Gives a node without known members a seed address: the first host, or another one if that doesn't run.
-    pub(super) fn introduce(&mut self, host: Host) {
+    pub(super) fn give_seed_address(&mut self, host: Host) {
         let inviters = self.inviters(host);
         let Some(first) = inviters.first().copied() else { return };
         let seed = if first == FOUNDER { first } else { inviters[self.rng.random_range(0..inviters.len())] };
         // It has to count the members that every host knows, whichever of them sends the list.
-        let lists = || self.hosts().map(|it| (it, &self.machines[it.index()].disk.acquainted));
+        let lists = || self.hosts().map(|it| (it, &self.machines[it.index()].disk.known_members));
         let is_known = |member: &Host| {
             lists().all(|(other, list)| {
                 other == *member || list.contains(member) || list.is_empty() && other != seed
             })
         };
-        self.machines[host.index()].disk.acquainted = self.hosts().filter(is_known).collect();
+        self.machines[host.index()].disk.known_members = self.hosts().filter(is_known).collect();
         let machine = &self.machines[seed.index()];
         let (peer, addresses) = (machine.id, vec![machine.address]);
-        self.give(host, chinwag_membership::Input::Seed { peer, addresses });
+        self.feed(host, chinwag_membership::Input::Seed { peer, addresses });
     }
 
     /// Whether a host has to stop for good when everything is mended.
     pub(super) fn is_retired(&self, host: Host) -> bool {
-        let is_prolonged = self.plan.seed.is_multiple_of(2) && !self.plan.gone.contains(&FOUNDER);
+        let is_extended = self.plan.seed.is_multiple_of(2) && !self.plan.never_restarted.contains(&FOUNDER);
         self.plan.is_hostile(host)
             || self.removed.contains(&host)
-            || self.plan.laptops.is_guest(host) && !is_prolonged
+            || self.plan.laptops.is_guest(host) && !is_extended
     }
 
     /// What an admin does once everything is mended: makes guests and readers members, evicts retired hosts, and in every second
     /// run also those that are gone, and invites hosts whose inviter has sent no list of members.
-    pub(super) fn administer(&mut self) {
+    pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
             let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);
-            let is_gone = self.plan.gone.contains(&host) && self.plan.seed % 2 == 1;
+            let is_gone = self.plan.never_restarted.contains(&host) && self.plan.seed % 2 == 1;
             if machine.is_up() {
                 let is_alone = machine.disk.members.members.is_empty() || !self.knows_all_members(host);
                 if laptops.is_guest(host) || laptops.readers.contains(&host) {
                     self.grant(host, None);
                 }
                 if is_alone {
-                    self.introduce(host);
+                    self.give_seed_address(host);
                 }
             } else if host != FOUNDER && machine.left.is_none() && (is_gone || self.is_retired(host)) {
                 self.evict(host);
@@ -86,8 +86,8 @@ impl World {
         }
         let (number, leaving) =
             (self.next_request(), Leaving { is_forced: force, disks_lost: self.disks_lost });
-        self.machines[host.index()].open.insert(number, Open::Leave(leaving));
-        self.give(host, Input::Leave { request: RequestId(number), force, until: None });
+        self.machines[host.index()].open.insert(number, OpenRequest::Leave(leaving));
+        self.feed(host, Input::Leave { request: RequestId(number), force, until: None });
     }
 
     pub(super) fn leave_answered(&mut self, host: Host, leaving: Leaving, result: Result<Left, LeaveError>) {
@@ -95,7 +95,7 @@ impl World {
             Ok(_) => {
                 self.count("leaves");
                 self.machines[host.index()].left = Some(leaving);
-                self.give(host, chinwag_membership::Input::Stop);
+                self.feed(host, chinwag_membership::Input::Stop);
             }
             // It may still take effect.
             Err(LeaveError::Unconfirmed) => self.count("leaves_unconfirmed"),
@@ -110,7 +110,7 @@ impl World {
     /// lied, or lost its disk meanwhile.
     pub(super) fn erase(&mut self, host: Host, leaving: Leaving) {
         if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
-            return self.give_up(host);
+            return self.abandon_host(host);
         }
         self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost: Vec::new() });
@@ -121,11 +121,11 @@ impl World {
         if self.machines[FOUNDER.index()].is_up() {
             self.removed.insert(host);
         }
-        let (admin, gone) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
-        let (node, name, at) = (gone.keypair.id(), gone.name.clone(), admin.wall(self.now));
+        let (admin, evicted) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
+        let (node, name, at) = (evicted.keypair.id(), evicted.name.clone(), admin.wall(self.now));
         let eviction = Removal::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
         let eviction = eviction.expect("an eviction, because the founder is an admin");
-        self.give(
+        self.feed(
             FOUNDER,
             chinwag_membership::Input::AccessChanges(vec![Arc::new(AccessChange::Removal(eviction))]),
         );
@@ -138,8 +138,8 @@ impl World {
         // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
         let first = until.map(|_| self.machines[host.index()].grant.clone());
         let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
-        let access_changes = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
-        self.give(FOUNDER, chinwag_membership::Input::AccessChanges(access_changes));
+        let notices = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
+        self.feed(FOUNDER, chinwag_membership::Input::Notices(notices));
     }
 
     /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
@@ -155,7 +155,7 @@ impl World {
     }
 
     /// Reports the evictions in a host's roll, and closes its connections to these nodes.
-    pub(super) fn follow_access_list(&mut self, host: Host, access_list: &AccessList) {
+    pub(super) fn apply_access_list(&mut self, host: Host, roll: &AccessList) {
         for about in self.hosts() {
             if !access_list.admits(&self.machines[about.index()].grant) {
                 self.observe(Fact::Evicted { host, about });

@@ -10,21 +10,21 @@ mod disk;
 mod events;
 mod faults;
 mod finish;
-mod happening;
 mod hostile;
 mod links;
 pub(crate) mod machine;
 mod members;
 mod network;
+mod oracle;
+mod sim_event;
 mod time;
-mod truth;
 
 pub use network::Traffic;
 
-use crate::observation::{Fact, Host, Lost, Observation, Request, Stop};
+use crate::interceptor::Interceptor;
+use crate::observation::{Fact, Host, LostWrite, Observation, Request, Stop};
 use crate::plan::Plan;
-use crate::sabotage::Saboteur;
-use crate::words::Line;
+use crate::trace::LineKind;
 use chinwag_base::{Core, Key, Moment, NodeId};
 use chinwag_crdt::{Checkpoint, Dot, Entry, Row, Verifier};
 use chinwag_dht::Input as Dht;
@@ -33,12 +33,12 @@ use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node, Output};
 use chinwag_world::Queue;
 use finish::Stage;
-use happening::{ConnectionId, Happening, Life};
-use machine::{Machine, Run};
+use machine::{Machine, ProcessState};
 use network::Network;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rustc_hash::FxHashMap;
+use sim_event::{ConnectionId, ProcessId, SimEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -46,13 +46,13 @@ use std::time::Duration;
 use twox_hash::XxHash3_64;
 
 /// Receives the lines of a run's trace.
-pub type Tracer = Box<dyn FnMut(Moment, Line, &str)>;
+pub type Tracer = Box<dyn FnMut(Moment, LineKind, &str)>;
 
 /// A run in progress.
 pub struct World {
     pub(crate) plan: Plan,
     pub(crate) now: Moment,
-    pub(crate) queue: Queue<Happening>,
+    pub(crate) queue: Queue<SimEvent>,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) machines: Vec<Machine>,
     /// Verified records, shared by all nodes.
@@ -66,30 +66,30 @@ pub struct World {
     /// Every write that was ever durable on any disk; logs are truncated.
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
     /// Writes that a hostile member has removed before they were made.
-    pub(crate) doomed: BTreeSet<Dot>,
+    pub(crate) removed_in_advance: BTreeSet<Dot>,
     /// Hosts whose eviction is signed, or that have begun to leave.
     removed: BTreeSet<Host>,
     /// Number of disks that were damaged or given up.
     disks_lost: u64,
     /// The values that the latest commit of each host saves.
-    saved: BTreeMap<Host, Vec<Lost>>,
+    saved: BTreeMap<Host, Vec<LostWrite>>,
     /// The request behind each acknowledged write.
     pub(crate) written: BTreeMap<Dot, Request>,
     /// Every key ever written; all are read at the end.
     pub(crate) keys: BTreeSet<Key>,
     pub(crate) requests: u64,
     pub(crate) dials: u64,
-    lives: Life,
+    processes: ProcessId,
     /// Inputs caused by outputs, for this or another host.
-    again: VecDeque<(Host, Input)>,
-    giving: bool,
+    pending_inputs: VecDeque<(Host, Input)>,
+    is_feeding: bool,
     pub(crate) observations: VecDeque<Observation>,
     events: u64,
     hash: XxHash3_64,
     pub(crate) tally: Tally,
     pub(crate) stage: Stage,
-    pub(crate) looks: finish::Looks,
-    pub(crate) saboteur: Option<Box<dyn Saboteur>>,
+    pub(crate) progress: finish::Progress,
+    pub(crate) interceptor: Option<Box<dyn Interceptor>>,
     tracer: Option<Tracer>,
 }
 
@@ -102,7 +102,7 @@ const LATE_US: std::ops::Range<u64> = 50..1_000;
 const WALL_EVERY: Duration = Duration::from_secs(1);
 
 impl World {
-    /// The initial world of a plan. The plan must be valid ([`Plan::fault`]).
+    /// The initial world of a plan. The plan must be valid ([`Plan::validation_error`]).
     pub fn new(plan: Plan) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
         let machines: Vec<Machine> = (0..plan.hosts)
@@ -121,7 +121,7 @@ impl World {
             retired: VecDeque::new(),
             traffic: Traffic::default(),
             archive: BTreeMap::new(),
-            doomed: BTreeSet::new(),
+            removed_in_advance: BTreeSet::new(),
             removed: BTreeSet::new(),
             disks_lost: 0,
             saved: BTreeMap::new(),
@@ -129,16 +129,16 @@ impl World {
             keys: BTreeSet::new(),
             requests: 0,
             dials: 0,
-            lives: 0,
-            again: VecDeque::new(),
-            giving: false,
+            processes: 0,
+            pending_inputs: VecDeque::new(),
+            is_feeding: false,
             observations: VecDeque::new(),
             events: 0,
             hash: XxHash3_64::with_seed(0),
             tally: Tally::new(),
             stage: Stage::Faults,
-            looks: finish::Looks::default(),
-            saboteur: hostile::Hostiles::saboteur(&plan.hostile, plan.seed),
+            progress: finish::Progress::default(),
+            interceptor: hostile::Hostiles::interceptor(&plan.hostile, plan.seed),
             tracer: None,
             plan,
         };
@@ -146,27 +146,27 @@ impl World {
             // The first host starts at once, the others within a second.
             let at = if n == 0 { 0 } else { world.rng.random_range(1_000..1_000_000) };
             if !world.plan.laptops.is_newcomer(Host(n)) {
-                world.queue.put(Moment::from_nanos(at * 1_000), Happening::Join(Host(n)));
+                world.queue.put(Moment::from_nanos(at * 1_000), SimEvent::Join(Host(n)));
             }
         }
         for (number, step) in world.plan.steps.iter().enumerate() {
-            world.queue.put(Moment::from_millis(step.at_ms), Happening::Step(number));
+            world.queue.put(Moment::from_millis(step.at_ms), SimEvent::Step(number));
         }
         if !world.plan.seed.is_multiple_of(2) {
             for hostile in &world.plan.hostile {
-                world.queue.put(Moment::ZERO + world.plan.heal() * 2 / 3, Happening::Evict(hostile.host));
+                world.queue.put(Moment::ZERO + world.plan.heal() * 2 / 3, SimEvent::Evict(hostile.host));
             }
         }
-        world.queue.put(Moment::ZERO + world.plan.heal(), Happening::Heal);
+        world.queue.put(Moment::ZERO + world.plan.heal(), SimEvent::Heal);
         world
     }
 
     /// Adds a mutant between the nodes and the world.
     #[must_use]
-    pub fn with_saboteur(mut self, saboteur: Box<dyn Saboteur>) -> Self {
-        self.saboteur = Some(match self.saboteur.take() {
-            Some(hostiles) => Box::new([hostiles, saboteur]),
-            None => saboteur,
+    pub fn with_interceptor(mut self, interceptor: Box<dyn Interceptor>) -> Self {
+        self.interceptor = Some(match self.interceptor.take() {
+            Some(hostiles) => Box::new([hostiles, interceptor]),
+            None => interceptor,
         });
         self
     }
@@ -183,11 +183,11 @@ impl World {
         if self.stage == Stage::Over {
             return false;
         }
-        let Some((at, what)) = self.queue.pop() else { return false };
+        let Some((at, event)) = self.queue.pop() else { return false };
         self.now = self.now.max(at);
         self.events += 1;
-        self.note(&what);
-        self.happen(what);
+        self.hash_event(&event);
+        self.dispatch(event);
         true
     }
 
@@ -239,7 +239,7 @@ impl World {
 
     /// The node of a host, if its process runs, isn't paused, and has read its keys.
     pub(crate) fn serving(&self, host: Host) -> Option<&Node> {
-        self.node(host).filter(|_| self.machines[host.index()].serves())
+        self.node(host).filter(|_| self.machines[host.index()].is_serving())
     }
 
     /// The reading of a host's monotonic clock.
@@ -259,7 +259,7 @@ impl World {
 
     /// The hosts with a running process.
     pub fn running(&self) -> Vec<Host> {
-        self.hosts().filter(|host| self.machines[host.index()].runs()).collect()
+        self.hosts().filter(|host| self.machines[host.index()].is_running()).collect()
     }
 
     /// All hosts.
@@ -269,110 +269,111 @@ impl World {
 
     pub(crate) fn observe(&mut self, fact: Fact) {
         if let Some(tracer) = &mut self.tracer
-            && let Some(text) = crate::words::of_fact(&fact)
+            && let Some(text) = crate::trace::describe_fact(&fact)
         {
-            tracer(self.now, Line::Fact, &text);
+            tracer(self.now, LineKind::Fact, &text);
         }
         self.observations.push_back(Observation { at: self.now, fact });
     }
 
-    pub(crate) fn count(&mut self, what: &'static str) {
-        *self.tally.entry(what).or_default() += 1;
+    pub(crate) fn count(&mut self, name: &'static str) {
+        *self.tally.entry(name).or_default() += 1;
     }
 
     pub(crate) fn is_traced(&self) -> bool {
         self.tracer.is_some()
     }
 
-    pub(crate) fn trace(&mut self, line: Line, text: &str) {
+    pub(crate) fn trace(&mut self, line: LineKind, text: &str) {
         if let Some(tracer) = &mut self.tracer {
             tracer(self.now, line, text);
         }
     }
 
     /// Adds an event to the hash.
-    fn note(&mut self, what: &Happening) {
+    fn hash_event(&mut self, event: &SimEvent) {
         self.hash.write_u64(self.now.as_nanos());
-        match what {
-            Happening::Frame { connection, to, lane, bytes } => {
+        match event {
+            SimEvent::Frame { connection, to, lane, bytes } => {
                 self.hash.write_u32(*connection);
                 self.hash.write_u8(*to << 4 | *lane as u8);
                 self.hash.write(bytes);
             }
-            Happening::Tick(host, life) | Happening::Wall(host, life) => {
+            SimEvent::Tick(host, process) | SimEvent::Wall(host, process) => {
                 self.hash.write_u32(host.0);
-                self.hash.write_u32(*life);
+                self.hash.write_u32(*process);
             }
             other => self.hash.write_u8(other.tag()),
         }
     }
 
-    fn happen(&mut self, what: Happening) {
-        match what {
-            Happening::Step(number) => {
+    fn dispatch(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Step(number) => {
                 let action = self.plan.steps[number].action.clone();
-                self.act(action);
+                self.run_action(action);
             }
-            Happening::Evict(host) => self.evict(host),
-            Happening::Heal => self.heal(),
-            Happening::Look => self.look(),
-            Happening::Join(host) => self.start(host, None),
-            Happening::Recover(host, life) => self.recover(host, life),
-            Happening::Tick(host, life) => self.tick(host, life),
-            Happening::Wall(host, life) => self.tell_wall(host, life),
-            Happening::Frame { connection, to, lane, bytes } => self.frame(connection, to, lane, bytes),
-            Happening::Retry { connection, from, group } => self.on_retry(connection, from, group),
-            Happening::Free { connection, from } => self.on_free(connection, from),
-            Happening::Dialled { from, to, dial, attempt } => self.on_dialled(from, to, dial, attempt),
-            Happening::Admitted { from, to, dial, lives } => self.on_admitted(from, to, dial, lives),
-            Happening::DialFailed { host, life, peer, dial, why } => {
-                if self.is_alive(host, life) && self.machines[host.index()].dials.get(&peer) == Some(&dial) {
+            SimEvent::Evict(host) => self.evict(host),
+            SimEvent::Heal => self.heal(),
+            SimEvent::CheckProgress => self.check_progress(),
+            SimEvent::Join(host) => self.start(host, None),
+            SimEvent::Recover(host, process) => self.recover(host, process),
+            SimEvent::Tick(host, process) => self.tick(host, process),
+            SimEvent::Wall(host, process) => self.on_wall_timer(host, process),
+            SimEvent::Frame { connection, to, lane, bytes } => self.frame(connection, to, lane, bytes),
+            SimEvent::Retry { connection, from, stream } => self.on_retry(connection, from, stream),
+            SimEvent::LinkFree { connection, from } => self.on_link_free(connection, from),
+            SimEvent::Dialled { from, to, dial, attempt } => self.on_dialled(from, to, dial, attempt),
+            SimEvent::Admitted { from, to, dial, processes } => self.on_admitted(from, to, dial, processes),
+            SimEvent::DialFailed { host, process, peer, dial, why } => {
+                if self.is_alive(host, process) && self.machines[host.index()].dials.get(&peer) == Some(&dial)
+                {
                     self.machines[host.index()].dials.remove(&peer);
                     let peer = self.id_of(peer);
-                    self.give(host, chinwag_membership::Input::DialFailed { peer, why });
+                    self.feed(host, chinwag_membership::Input::DialFailed { peer, why });
                 }
             }
-            Happening::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
-            Happening::Idle { connection } => self.on_idle(connection),
-            Happening::Logged { host, life, batch, first, rows } => {
-                self.on_logged(host, life, batch, first, &rows)
+            SimEvent::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
+            SimEvent::Idle { connection } => self.on_idle(connection),
+            SimEvent::LogWritten { host, process, batch, first, rows } => {
+                self.on_log_written(host, process, batch, first, &rows)
             }
-            Happening::WrittenDown { host, life, checkpoint, cut } => {
-                self.on_written_down(host, life, &checkpoint, cut);
+            SimEvent::CheckpointWritten { host, process, checkpoint, cut } => {
+                self.on_checkpoint_written(host, process, &checkpoint, cut);
             }
-            Happening::Recorded { host, life, batch, changes } => {
-                self.on_recorded(host, life, batch, &changes)
+            SimEvent::RecordsWritten { host, process, batch, changes } => {
+                self.on_records_written(host, process, batch, &changes)
             }
-            Happening::MembersStored { host, life, serial } => {
-                if self.is_alive(host, life) {
-                    self.give(host, chinwag_membership::Input::Stored { serial });
+            SimEvent::MembersStored { host, process, serial } => {
+                if self.is_alive(host, process) {
+                    self.feed(host, chinwag_membership::Input::Stored { serial });
                 }
             }
-            Happening::Loaded { host, life, load, id } => {
-                if self.is_alive(host, life) {
+            SimEvent::Loaded { host, process, load, id } => {
+                if self.is_alive(host, process) {
                     let blob = Ok(self.machines[host.index()].disk.blobs.get(&id).cloned());
-                    self.give(host, Dht::Loaded { load, blob });
+                    self.feed(host, Dht::Loaded { load, blob });
                 }
             }
-            Happening::Gone(host, life) => {
-                if self.is_alive(host, life) {
+            SimEvent::Exit(host, process) => {
+                if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
                         // It was being shut down when everything was mended.
-                        self.restart_or_give_up(host);
-                        self.administer();
+                        self.restart_or_abandon(host);
+                        self.run_admin_tasks();
                     }
                 }
             }
-            Happening::Outdated(host, life, generation) => {
-                if self.is_alive(host, life) {
+            SimEvent::Outdated(host, process, generation) => {
+                if self.is_alive(host, process) {
                     self.stop(host, Stop::Killed);
                     self.machines[host.index()].disk.generation = Some(generation);
                     self.start(host, None);
                 }
             }
-            Happening::Fails(host, life) => {
-                if self.is_alive(host, life) {
+            SimEvent::FatalError(host, process) => {
+                if self.is_alive(host, process) {
                     self.stop(host, Stop::Killed);
                 }
             }
@@ -380,37 +381,37 @@ impl World {
     }
 
     /// Whether this process still exists.
-    pub(crate) fn is_alive(&self, host: Host, life: Life) -> bool {
+    pub(crate) fn is_alive(&self, host: Host, process: ProcessId) -> bool {
         let machine = &self.machines[host.index()];
-        machine.life == life && machine.is_up()
+        machine.process == process && machine.is_up()
     }
 
-    fn tick(&mut self, host: Host, life: Life) {
+    fn tick(&mut self, host: Host, process: ProcessId) {
         let now = self.now;
         let machine = &mut self.machines[host.index()];
-        if machine.life != life || machine.tick_at.is_none_or(|at| at > now) {
+        if machine.process != process || machine.tick_at.is_none_or(|at| at > now) {
             return;
         }
         machine.tick_at = None;
-        if !machine.runs() {
+        if !machine.is_running() {
             return;
         }
         let local = machine.moment(now);
         if machine.node.as_ref().and_then(|node| node.next_deadline()).is_some_and(|at| at <= local) {
-            self.give(host, Input::Tick);
+            self.feed(host, Input::Tick);
         } else {
-            self.expect_tick(host);
+            self.schedule_tick(host);
         }
     }
 
-    fn tell_wall(&mut self, host: Host, life: Life) {
-        if !self.is_alive(host, life) {
+    fn on_wall_timer(&mut self, host: Host, process: ProcessId) {
+        if !self.is_alive(host, process) {
             return;
         }
-        self.queue.put(self.now + WALL_EVERY, Happening::Wall(host, life));
-        if self.machines[host.index()].runs() {
+        self.queue.put(self.now + WALL_EVERY, SimEvent::Wall(host, process));
+        if self.machines[host.index()].is_running() {
             let wall = self.machines[host.index()].wall(self.now);
-            self.give(host, Input::Wall(wall));
+            self.feed(host, Input::Wall(wall));
             self.measure(host);
             self.compare_with_peers(host);
         }
@@ -419,19 +420,19 @@ impl World {
     fn frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane, bytes: Vec<u8>) {
         let Some((host, peer)) = self.ends(connection, to) else { return };
         let machine = &mut self.machines[host.index()];
-        if matches!(machine.run, Run::Paused(_)) {
-            return machine.inbox.push(Happening::Frame { connection, to, lane, bytes });
+        if matches!(machine.state, ProcessState::Paused(_)) {
+            return machine.inbox.push(SimEvent::Frame { connection, to, lane, bytes });
         }
-        self.taken(connection, 1 - to, lane, bytes.len());
+        self.on_frame_read(connection, 1 - to, lane, bytes.len());
         if self.plan.is_hostile(peer) {
-            self.observe(Fact::Heard { host, from: peer });
+            self.observe(Fact::HostileFrame { host, from: peer });
         }
         let from = self.id_of(peer);
-        self.give(host, Input::Frame { from, lane, bytes });
+        self.feed(host, Input::Frame { from, lane, bytes });
     }
 
-    fn on_logged(&mut self, host: Host, life: Life, batch: BatchId, first: u64, rows: &[Row]) {
-        if !self.is_alive(host, life) {
+    fn on_log_written(&mut self, host: Host, process: ProcessId, batch: BatchId, first: u64, rows: &[Row]) {
+        if !self.is_alive(host, process) {
             return;
         }
         let machine = &mut self.machines[host.index()];
@@ -439,104 +440,104 @@ impl World {
         if machine.disk.full {
             self.count("full_disk_refusals");
             return self
-                .give(host, Gossip::PersistFailed { batch, why: "no space left on device".to_owned() });
+                .feed(host, Gossip::PersistFailed { batch, why: "no space left on device".to_owned() });
         }
         machine.disk.commit(first, rows);
-        self.note_durable(host, rows);
+        self.archive_durable(host, rows);
         self.count("commits");
         let saved = self.saved.remove(&host).unwrap_or_default();
         let before = self.values_at_risk(host, rows);
-        self.give(host, Gossip::Persisted { batch });
-        self.note_erased(host, &before, saved);
+        self.feed(host, Gossip::Persisted { batch });
+        self.report_erased(host, &before, saved);
     }
 
-    fn on_written_down(&mut self, host: Host, life: Life, checkpoint: &Checkpoint, cut: u64) {
-        if !self.is_alive(host, life) {
+    fn on_checkpoint_written(&mut self, host: Host, process: ProcessId, checkpoint: &Checkpoint, cut: u64) {
+        if !self.is_alive(host, process) {
             return;
         }
         let machine = &mut self.machines[host.index()];
         if machine.disk.full {
             let why = "no space left on device".to_owned();
-            return self.give(host, Gossip::CheckpointFailed { why });
+            return self.feed(host, Gossip::CheckpointFailed { why });
         }
         machine.disk.checkpoint(checkpoint, cut);
         self.count("checkpoints");
-        self.give(host, Gossip::Checkpointed);
+        self.feed(host, Gossip::Checkpointed);
     }
 
-    fn on_recorded(
+    fn on_records_written(
         &mut self,
         host: Host,
-        life: Life,
+        process: ProcessId,
         batch: chinwag_dht::BatchId,
         changes: &[(chinwag_dht::Id, chinwag_dht::Change)],
     ) {
-        if !self.is_alive(host, life) {
+        if !self.is_alive(host, process) {
             return;
         }
         let machine = &mut self.machines[host.index()];
         machine.unsynced_records.clear();
         if machine.disk.full {
             let why = "no space left on device".to_owned();
-            return self.give(host, Dht::PersistFailed { batch, why });
+            return self.feed(host, Dht::PersistFailed { batch, why });
         }
         machine.disk.commit_records(changes);
-        self.give(host, Dht::Persisted { batch });
+        self.feed(host, Dht::Persisted { batch });
     }
 
     /// Passes an input to a node, and executes all resulting outputs.
-    pub(crate) fn give(&mut self, host: Host, input: impl Into<Input>) {
-        self.again.push_back((host, input.into()));
-        if !self.giving {
-            self.give_all();
+    pub(crate) fn feed(&mut self, host: Host, input: impl Into<Input>) {
+        self.pending_inputs.push_back((host, input.into()));
+        if !self.is_feeding {
+            self.feed_all();
         }
     }
 
     /// The second step of a start: the process has read its keys.
-    fn recover(&mut self, host: Host, life: Life) {
-        if !self.is_alive(host, life) {
+    fn recover(&mut self, host: Host, process: ProcessId) {
+        if !self.is_alive(host, process) {
             return;
         }
         let machine = &mut self.machines[host.index()];
-        if !machine.runs() {
-            return machine.inbox.push(Happening::Recover(host, life));
+        if !machine.is_running() {
+            return machine.inbox.push(SimEvent::Recover(host, process));
         }
-        let Some(read) = machine.reading.take() else { return };
+        let Some(read) = machine.pending_recovery.take() else { return };
         let wall = machine.wall(self.now);
         self.count("starts_in_two_steps");
-        self.giving = true;
+        self.is_feeding = true;
         self.drive(host, |node, now| node.recover(now, wall, read()));
-        self.give_all();
+        self.feed_all();
     }
 
-    fn give_all(&mut self) {
-        self.giving = true;
-        while let Some((host, input)) = self.again.pop_front() {
-            self.give_one(host, input);
+    fn feed_all(&mut self) {
+        self.is_feeding = true;
+        while let Some((host, input)) = self.pending_inputs.pop_front() {
+            self.feed_one(host, input);
         }
-        self.giving = false;
+        self.is_feeding = false;
     }
 
-    fn give_one(&mut self, host: Host, input: Input) {
+    fn feed_one(&mut self, host: Host, input: Input) {
         let machine = &mut self.machines[host.index()];
-        if let Run::Paused(_) = machine.run {
+        if let ProcessState::Paused(_) = machine.state {
             machine.waiting.push(input);
             return;
         }
-        if !machine.runs() {
+        if !machine.is_running() {
             return;
         }
-        let input = match &mut self.saboteur {
-            Some(saboteur) => match saboteur.input(host, input) {
+        let input = match &mut self.interceptor {
+            Some(interceptor) => match interceptor.input(host, input) {
                 Some(input) => input,
                 None => return,
             },
             None => input,
         };
         if self.is_traced()
-            && let Some(text) = crate::words::of_input(self, host, &input)
+            && let Some(text) = crate::trace::describe_input(self, host, &input)
         {
-            self.trace(Line::Input, &text);
+            self.trace(LineKind::Input, &text);
         }
         self.drive(host, |node, now| node.handle(now, input));
     }
@@ -547,30 +548,30 @@ impl World {
         let local = machine.moment(self.now);
         let Some(mut node) = machine.node.take() else { return };
         call(&mut node, local);
-        let life = machine.life;
-        self.drain(host, life, &mut node);
+        let process = machine.process;
+        self.drain(host, process, &mut node);
         let machine = &mut self.machines[host.index()];
-        if machine.life == life && machine.is_up() {
+        if machine.process == process && machine.is_up() {
             machine.node = Some(node);
-            self.expect_tick(host);
+            self.schedule_tick(host);
         }
     }
 
-    fn drain(&mut self, host: Host, life: Life, node: &mut Node) {
+    fn drain(&mut self, host: Host, process: ProcessId, node: &mut Node) {
         while let Some(output) = node.poll_output() {
-            match &mut self.saboteur {
-                Some(saboteur) => {
-                    for output in saboteur.output(host, output) {
-                        self.output(host, life, output, node);
+            match &mut self.interceptor {
+                Some(interceptor) => {
+                    for output in interceptor.output(host, output) {
+                        self.output(host, process, output, node);
                     }
                 }
-                None => self.output(host, life, output, node),
+                None => self.output(host, process, output, node),
             }
         }
     }
 
     /// Schedules a check at the node's next deadline.
-    pub(crate) fn expect_tick(&mut self, host: Host) {
+    pub(crate) fn schedule_tick(&mut self, host: Host) {
         let machine = &mut self.machines[host.index()];
         let Some(deadline) = machine.node.as_ref().and_then(|node| node.next_deadline()) else { return };
         let at = (deadline - machine.booted).max(self.now);
@@ -580,57 +581,57 @@ impl World {
         }
         let at = at + Duration::from_micros(self.rng.random_range(LATE_US));
         machine.tick_at = Some(at);
-        self.queue.put(at, Happening::Tick(host, machine.life));
+        self.queue.put(at, SimEvent::Tick(host, machine.process));
     }
 
     /// The number of a new process life.
-    pub(crate) fn next_life(&mut self) -> Life {
-        self.lives += 1;
-        self.lives
+    pub(crate) fn next_process_id(&mut self) -> ProcessId {
+        self.processes += 1;
+        self.processes
     }
 }
 
 /// Executes a node's outputs; see `events` and `links`.
 impl World {
-    fn output(&mut self, host: Host, life: Life, output: Output, node: &mut Node) {
+    fn output(&mut self, host: Host, process: ProcessId, output: Output, node: &mut Node) {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
             Output::Dial { peer, .. } => self.dial(host, peer),
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
-                self.note_replaced(host, &replaced);
+                self.track_replaced(host, &replaced);
                 let at = self.now + self.fsync(host);
                 self.machines[host.index()].unsynced = Some((first, rows.clone()));
-                self.queue.put(at, Happening::Logged { host, life, batch, first, rows });
+                self.queue.put(at, SimEvent::LogWritten { host, process, batch, first, rows });
             }
             Output::Checkpoint { checkpoint, cut } => {
                 let at = self.now + self.fsync(host);
-                self.queue.put(at, Happening::WrittenDown { host, life, checkpoint, cut });
+                self.queue.put(at, SimEvent::CheckpointWritten { host, process, checkpoint, cut });
             }
             Output::PersistRecords { batch, changes } => {
                 let at = self.now + self.fsync(host);
                 self.machines[host.index()].unsynced_records = changes.clone();
-                self.queue.put(at, Happening::Recorded { host, life, batch, changes });
+                self.queue.put(at, SimEvent::RecordsWritten { host, process, batch, changes });
             }
             Output::LoadBlob { load, id } => {
                 let at = self.now + self.fsync(host);
-                self.queue.put(at, Happening::Loaded { host, life, load, id });
+                self.queue.put(at, SimEvent::Loaded { host, process, load, id });
             }
             Output::Store { serial, members } => {
                 let stored = members.members.iter().filter_map(|member| self.index.get(&member.record.id()));
-                self.machines[host.index()].disk.acquainted.extend(stored);
+                self.machines[host.index()].disk.known_members.extend(stored);
                 self.machines[host.index()].disk.members = members;
                 let at = self.now + self.fsync(host);
-                self.queue.put(at, Happening::MembersStored { host, life, serial });
+                self.queue.put(at, SimEvent::MembersStored { host, process, serial });
             }
-            Output::AccessChanged(_) => self.follow_access_list(host, node.membership().access_list()),
-            Output::Reply { request, reply } => self.answered(host, request, reply, node),
+            Output::AccessChanged(_) => self.apply_access_list(host, node.membership().roll()),
+            Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
             Output::ShutdownReady => {
                 // Queued frames are still sent.
                 let at = self.now + Duration::from_millis(100);
-                self.queue.put(at, Happening::Gone(host, life));
+                self.queue.put(at, SimEvent::Exit(host, process));
             }
         }
     }

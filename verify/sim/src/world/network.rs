@@ -12,10 +12,10 @@
 //! oldest, the bulk lane refuses.
 
 use super::World;
-use super::happening::{ConnectionId, Happening, Life};
+use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::Host;
 use crate::plan::Transport;
-use crate::words::Line;
+use crate::trace::LineKind;
 use chinwag_base::{Lane, Moment};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
 use rand::RngExt;
@@ -41,7 +41,7 @@ pub(crate) struct Connection {
     /// Its two ends; the first one dialled.
     pub(crate) hosts: [Host; 2],
     /// The process lives that it connects.
-    pub(crate) lives: [Life; 2],
+    pub(crate) processes: [ProcessId; 2],
     /// One direction for each end.
     directions: [Direction; 2],
 }
@@ -56,12 +56,12 @@ struct Direction {
     /// When the link has transmitted its accepted frames.
     busy_until: Moment,
     /// Present only while frames wait.
-    trouble: Option<Box<Trouble>>,
+    backlog: Option<Box<Backlog>>,
 }
 
 /// Frames waiting at the sender.
 #[derive(Debug, Default)]
-struct Trouble {
+struct Backlog {
     queues: LaneQueues,
     stalls: [Option<Stall>; 3],
     /// Whether an event for the free link is scheduled.
@@ -76,7 +76,7 @@ struct Stall {
     due: Moment,
     /// Packets behind it that have arrived since the last transmission.
     arrived: u32,
-    held: VecDeque<(Lane, Vec<u8>)>,
+    frames: VecDeque<(Lane, Vec<u8>)>,
 }
 
 /// The whole network.
@@ -113,8 +113,8 @@ pub struct Traffic {
 }
 
 impl Network {
-    pub(crate) fn open(&mut self, hosts: [Host; 2], lives: [Life; 2]) -> ConnectionId {
-        let connection = Some(Connection { hosts, lives, directions: Default::default() });
+    pub(crate) fn open(&mut self, hosts: [Host; 2], processes: [ProcessId; 2]) -> ConnectionId {
+        let connection = Some(Connection { hosts, processes, directions: Default::default() });
         match self.vacant.pop() {
             Some(id) => {
                 self.connections[id as usize] = connection;
@@ -141,8 +141,8 @@ impl Network {
         /// Packet loss alone causes fewer failed retries in a row.
         const ATTEMPTS: u32 = 5;
         let stalls = |direction: &Direction| {
-            let trouble = direction.trouble.as_ref();
-            trouble.is_some_and(|t| t.stalls.iter().flatten().any(|stall| stall.attempt >= ATTEMPTS))
+            let backlog = direction.backlog.as_ref();
+            backlog.is_some_and(|t| t.stalls.iter().flatten().any(|stall| stall.attempt >= ATTEMPTS))
         };
         self.get(id).is_some_and(|connection| connection.directions.iter().any(stalls))
     }
@@ -153,7 +153,7 @@ impl Network {
 }
 
 /// The stream that a lane belongs to; `None` for datagrams.
-fn group(transport: Transport, lane: Lane) -> Option<u8> {
+fn stream_of(transport: Transport, lane: Lane) -> Option<u8> {
     match (transport, lane) {
         (Transport::Tcp, _) => Some(0),
         (Transport::Quic, lane) => Some(lane as u8),
@@ -177,23 +177,23 @@ impl World {
             return Ok(());
         }
         let Some(direction) = self.network.direction(id, from) else { return Ok(()) };
-        let trouble = direction.trouble.get_or_insert_default();
-        let pushed = trouble.queues.push(lane, slot, bytes);
-        let usage = trouble.queues.usage();
+        let backlog = direction.backlog.get_or_insert_default();
+        let pushed = backlog.queues.push(lane, slot, bytes);
+        let usage = backlog.queues.usage();
         for (most, now) in self.traffic.waited.iter_mut().zip(usage) {
             *most = (most.0.max(now.0), most.1.max(now.1));
         }
         if pushed.is_err() {
             self.traffic.refused += 1;
         }
-        self.expect_free(id, from);
+        self.schedule_link_free(id, from);
         pushed
     }
 
     fn may_transmit(&mut self, id: ConnectionId, from: u8, lane: Lane, len: usize) -> bool {
         let now = self.now;
         let Some(direction) = self.network.direction(id, from) else { return false };
-        if direction.busy_until > now || direction.trouble.as_ref().is_some_and(|t| !t.queues.is_empty()) {
+        if direction.busy_until > now || direction.backlog.as_ref().is_some_and(|t| !t.queues.is_empty()) {
             return false;
         }
         let open = direction.open[lane as usize];
@@ -201,22 +201,22 @@ impl World {
     }
 
     /// Schedules an event for when the link is free, if it is busy.
-    fn expect_free(&mut self, id: ConnectionId, from: u8) {
+    fn schedule_link_free(&mut self, id: ConnectionId, from: u8) {
         let now = self.now;
         let Some(direction) = self.network.direction(id, from) else { return };
         let at = direction.busy_until;
         if at > now
-            && let Some(trouble) = &mut direction.trouble
-            && !trouble.free_is_due
+            && let Some(backlog) = &mut direction.backlog
+            && !backlog.free_is_due
         {
-            trouble.free_is_due = true;
-            self.queue.put(at, Happening::Free { connection: id, from });
+            backlog.free_is_due = true;
+            self.queue.put(at, SimEvent::LinkFree { connection: id, from });
         }
     }
 
-    pub(crate) fn on_free(&mut self, id: ConnectionId, from: u8) {
-        if let Some(trouble) = self.network.direction(id, from).and_then(|d| d.trouble.as_mut()) {
-            trouble.free_is_due = false;
+    pub(crate) fn on_link_free(&mut self, id: ConnectionId, from: u8) {
+        if let Some(backlog) = self.network.direction(id, from).and_then(|d| d.backlog.as_mut()) {
+            backlog.free_is_due = false;
         }
         self.pump(id, from);
     }
@@ -226,28 +226,28 @@ impl World {
         loop {
             let now = self.now;
             let Some(direction) = self.network.direction(id, from) else { return };
-            let Some(trouble) = &mut direction.trouble else { return };
+            let Some(backlog) = &mut direction.backlog else { return };
             if direction.busy_until > now {
-                return self.expect_free(id, from);
+                return self.schedule_link_free(id, from);
             }
             let open = &direction.open;
             let fits = |lane: &Lane| {
                 let at = open[*lane as usize];
-                trouble
+                backlog
                     .queues
                     .next_len(*lane)
                     .is_some_and(|len| at == 0 || at as usize + len <= WINDOW_BYTES as usize)
             };
             let Some(lane) = Lane::ALL.into_iter().find(fits) else {
-                if trouble.queues.is_empty()
-                    && trouble.stalls.iter().all(Option::is_none)
-                    && !trouble.free_is_due
+                if backlog.queues.is_empty()
+                    && backlog.stalls.iter().all(Option::is_none)
+                    && !backlog.free_is_due
                 {
-                    direction.trouble = None;
+                    direction.backlog = None;
                 }
                 return;
             };
-            if let Some(bytes) = trouble.queues.pop(lane) {
+            if let Some(bytes) = backlog.queues.pop(lane) {
                 self.transmit(id, from, lane, bytes);
             }
         }
@@ -263,9 +263,9 @@ impl World {
         self.traffic.lost += u64::from(is_lost && !is_cut);
         self.traffic.blocked += u64::from(is_cut);
         if self.is_traced() && (is_cut || is_lost) {
-            let kind = crate::words::kind_of(lane, &bytes).unwrap_or("frame");
+            let kind = crate::trace::frame_kind(lane, &bytes).unwrap_or("frame");
             let how = if is_cut { "meets a cut" } else { "is lost" };
-            self.trace(Line::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
+            self.trace(LineKind::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
         }
         let now = self.now;
         let (transport, rate) = (self.plan.network.transport, self.plan.network.bytes_per_second);
@@ -276,24 +276,24 @@ impl World {
             start = now.max(direction.busy_until) + takes;
             direction.busy_until = start;
         }
-        let Some(group) = group(transport, lane) else {
+        let Some(stream) = stream_of(transport, lane) else {
             if !is_cut && !is_lost {
                 self.send_datagram(id, from, lane, start, bytes);
             }
             return;
         };
         direction.open[lane as usize] += bytes.len() as u32;
-        if let Some(stall) = direction.trouble.as_mut().and_then(|t| t.stalls[group as usize].as_mut()) {
-            stall.held.push_back((lane, bytes));
+        if let Some(stall) = direction.backlog.as_mut().and_then(|t| t.stalls[stream as usize].as_mut()) {
+            stall.frames.push_back((lane, bytes));
             stall.arrived += u32::from(!is_cut && !is_lost);
             if stall.arrived == ARRIVALS_BEHIND && !self.network.is_cut(receiver, sender) {
-                self.expect_retry(id, from, group, 0);
+                self.schedule_retry(id, from, stream, 0);
             }
         } else if is_cut || is_lost {
-            let trouble = direction.trouble.get_or_insert_default();
-            trouble.stalls[group as usize] =
-                Some(Stall { held: VecDeque::from([(lane, bytes)]), ..Stall::default() });
-            self.expect_retry(id, from, group, 0);
+            let backlog = direction.backlog.get_or_insert_default();
+            backlog.stalls[stream as usize] =
+                Some(Stall { frames: VecDeque::from([(lane, bytes)]), ..Stall::default() });
+            self.schedule_retry(id, from, stream, 0);
         } else {
             self.deliver(id, from, lane, start, bytes);
         }
@@ -310,10 +310,10 @@ impl World {
         if doubles > 0.0 && self.rng.random_bool(doubles) {
             self.traffic.doubled += 1;
             let late = Duration::from_micros(self.rng.random_range(0..DUPLICATE_LATE.as_micros() as u64));
-            let copy = Happening::Frame { connection: id, to: 1 - from, lane, bytes: bytes.clone() };
+            let copy = SimEvent::Frame { connection: id, to: 1 - from, lane, bytes: bytes.clone() };
             self.queue.put(at + late, copy);
         }
-        self.queue.put(at, Happening::Frame { connection: id, to: 1 - from, lane, bytes });
+        self.queue.put(at, SimEvent::Frame { connection: id, to: 1 - from, lane, bytes });
     }
 
     /// Sends a frame on a stream, behind the earlier ones.
@@ -324,30 +324,30 @@ impl World {
         let last = &mut direction.last[if is_one_stream { 0 } else { lane as usize }];
         *last = (*last).max(start + latency);
         let at = *last;
-        self.queue.put(at, Happening::Frame { connection: id, to: 1 - from, lane, bytes });
+        self.queue.put(at, SimEvent::Frame { connection: id, to: 1 - from, lane, bytes });
     }
 
-    fn expect_retry(&mut self, id: ConnectionId, from: u8, group: u8, attempt: u32) {
+    fn schedule_retry(&mut self, id: ConnectionId, from: u8, stream: u8, attempt: u32) {
         let round_trip =
             Duration::from_micros(2 * (self.plan.network.latency_us.1 + self.plan.network.distance_us));
         let wait = (round_trip.max(RETRY_MIN) * 2u32.saturating_pow(attempt.min(16))).min(RETRY_MAX);
         let at = self.now + wait;
-        let trouble = self.network.direction(id, from).and_then(|d| d.trouble.as_mut());
-        let Some(stall) = trouble.and_then(|t| t.stalls[group as usize].as_mut()) else { return };
+        let backlog = self.network.direction(id, from).and_then(|d| d.backlog.as_mut());
+        let Some(stall) = backlog.and_then(|t| t.stalls[stream as usize].as_mut()) else { return };
         if stall.due <= self.now || at < stall.due {
             stall.due = at;
-            self.queue.put(at, Happening::Retry { connection: id, from, group });
+            self.queue.put(at, SimEvent::Retry { connection: id, from, stream });
         }
     }
 
-    pub(crate) fn on_retry(&mut self, id: ConnectionId, from: u8, group: u8) {
+    pub(crate) fn on_retry(&mut self, id: ConnectionId, from: u8, stream: u8) {
         let Some(connection) = self.network.get(id) else { return };
         let (sender, receiver) = (connection.hosts[from as usize], connection.hosts[1 - from as usize]);
         let fails = self.network.is_cut(sender, receiver)
             || self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         let Some(direction) = self.network.direction(id, from) else { return };
-        let Some(trouble) = &mut direction.trouble else { return };
-        let Some(stall) = &mut trouble.stalls[group as usize] else { return };
+        let Some(backlog) = &mut direction.backlog else { return };
+        let Some(stall) = &mut backlog.stalls[stream as usize] else { return };
         if self.now < stall.due {
             return; // Already retransmitted, and waiting again.
         }
@@ -355,25 +355,25 @@ impl World {
             stall.attempt += 1;
             stall.arrived = 0;
             let attempt = stall.attempt;
-            return self.expect_retry(id, from, group, attempt);
+            return self.schedule_retry(id, from, stream, attempt);
         }
-        let held = std::mem::take(&mut stall.held);
-        trouble.stalls[group as usize] = None;
-        for (lane, bytes) in held {
+        let frames = std::mem::take(&mut stall.frames);
+        backlog.stalls[stream as usize] = None;
+        for (lane, bytes) in frames {
             self.deliver(id, from, lane, self.now, bytes);
         }
         self.pump(id, from);
     }
 
     /// Notes that the receiver has read a frame, which frees window space.
-    pub(crate) fn taken(&mut self, id: ConnectionId, from: u8, lane: Lane, len: usize) {
-        if group(self.plan.network.transport, lane).is_none() {
+    pub(crate) fn on_frame_read(&mut self, id: ConnectionId, from: u8, lane: Lane, len: usize) {
+        if stream_of(self.plan.network.transport, lane).is_none() {
             return;
         }
         let Some(direction) = self.network.direction(id, from) else { return };
         let open = &mut direction.open[lane as usize];
         *open = open.saturating_sub(len as u32);
-        if direction.trouble.is_some() {
+        if direction.backlog.is_some() {
             self.pump(id, from);
         }
     }
@@ -410,7 +410,7 @@ impl World {
         let unused = (0..2).all(|end| {
             let (host, peer) = (connection.hosts[end], connection.hosts[1 - end]);
             let machine = &self.machines[host.index()];
-            machine.life != connection.lives[end]
+            machine.process != connection.processes[end]
                 || machine.links.get(&peer).is_none_or(|link| link.connection != id)
         });
         if unused {

@@ -4,7 +4,7 @@
 //! of every machine jump, as they do on a laptop that wakes up.
 
 use super::World;
-use super::machine::{Link, Run};
+use super::machine::{Link, ProcessState};
 use crate::observation::{Fact, Host};
 use chinwag_membership::DisconnectCause;
 use rand::RngExt;
@@ -14,7 +14,7 @@ impl World {
     /// Lets `time` pass. No connection survives that.
     pub(crate) fn skip(&mut self, time: Duration) {
         self.count("absences");
-        self.observe(Fact::Skipped { time });
+        self.observe(Fact::TimeSkipped { time });
         let sleepers = self.running();
         for host in &sleepers {
             self.suspend(*host);
@@ -32,29 +32,29 @@ impl World {
     /// Suspends a running process. Its inputs are queued.
     pub(super) fn suspend(&mut self, host: Host) {
         let machine = &mut self.machines[host.index()];
-        machine.run = Run::Paused(machine.moment(self.now));
+        machine.state = ProcessState::Paused(machine.moment(self.now));
         machine.tick_at = None;
     }
 
     /// Resumes a process: it receives the duration of its stall and the queued frames, in either order, and runs its
     /// timers after that.
     pub(super) fn wake(&mut self, host: Host) {
-        let Run::Paused(since) = self.machines[host.index()].run else { return };
-        self.machines[host.index()].run = Run::Runs;
+        let ProcessState::Paused(since) = self.machines[host.index()].state else { return };
+        self.machines[host.index()].state = ProcessState::Running;
         let stalled = chinwag_membership::Input::Stalled { lasted: self.moment_of(host).since(since) };
         let first = self.rng.random_bool(0.5);
         if first {
-            self.give(host, stalled.clone());
+            self.feed(host, stalled.clone());
         }
         for input in std::mem::take(&mut self.machines[host.index()].waiting) {
-            self.give(host, input);
+            self.feed(host, input);
         }
         for arrived in std::mem::take(&mut self.machines[host.index()].inbox) {
-            self.happen(arrived);
+            self.dispatch(arrived);
         }
         if !first {
-            self.give(host, stalled);
+            self.feed(host, stalled);
         }
-        self.expect_tick(host);
+        self.schedule_tick(host);
     }
 }

@@ -6,14 +6,14 @@
 //! combinations of three replicas consist of few replica states.
 
 use super::rules::Rules;
-use super::writes::{Ask, Verdict, Write, WriteId, Writes};
+use super::writes::{ClientOp, Verdict, Write, WriteId, Writes};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Entry, Hlc, Op, Read, Replica, Staged};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 /// The number of a replica's state.
-pub type ImageId = usize;
+pub type SnapshotId = usize;
 
 /// A step of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,7 +21,7 @@ pub enum Step {
     /// An entry is recovered at start-up.
     Recover(WriteId),
     /// A client's operation is staged.
-    Local(Ask),
+    Local(ClientOp),
     /// A received entry is staged.
     Remote(WriteId),
     /// The staged entries become durable.
@@ -37,7 +37,7 @@ pub enum Step {
 
 /// A replica's state, with the values needed by the properties.
 #[derive(Debug)]
-pub struct Image {
+pub struct Snapshot {
     at: usize,
     generation: u64,
     script: Vec<Step>,
@@ -57,83 +57,89 @@ pub struct Image {
 }
 
 /// The observable state of a replica, including its next write.
-type Outside = (Vec<WriteId>, Vec<WriteId>, [u8; 16], [u8; 16], String, bool, Dot, Hlc);
+type Fingerprint = (Vec<WriteId>, Vec<WriteId>, [u8; 16], [u8; 16], String, bool, Dot, Hlc);
 
 #[derive(Debug, Default)]
-struct Shelves {
+struct Tables {
     writes: Writes,
-    images: Vec<Arc<Image>>,
-    numbers: BTreeMap<Outside, ImageId>,
-    steps: HashMap<(ImageId, Step), Option<ImageId>>,
+    snapshots: Vec<Arc<Snapshot>>,
+    numbers: BTreeMap<Fingerprint, SnapshotId>,
+    steps: HashMap<(SnapshotId, Step), Option<SnapshotId>>,
 }
 
 /// The replicas of one model.
 #[derive(Debug)]
-pub struct Library<R> {
+pub struct StateCache<R> {
     rules: R,
     key: Key,
-    shelves: Mutex<Shelves>,
+    tables: Mutex<Tables>,
 }
 
 /// Offset of the first replica's wall clock.
 const AHEAD_MS: u64 = 3_600_000;
 
-impl<R: Rules> Library<R> {
+impl<R: Rules> StateCache<R> {
     pub(crate) fn new(rules: R) -> Self {
         let key = "key".parse().expect("a key, because it is a short word");
-        Library { rules, key, shelves: Mutex::default() }
+        StateCache { rules, key, tables: Mutex::default() }
     }
 
     /// The number of replica `at` in its initial state.
-    pub(crate) fn blank(&self, at: usize) -> ImageId {
-        let mut shelves = self.shelves();
-        let image = self.play(&shelves, at, 1, Vec::new(), Vec::new(), Vec::new());
-        self.shelve(&mut shelves, image)
+    pub(crate) fn initial(&self, at: usize) -> SnapshotId {
+        let mut tables = self.tables();
+        let snapshot = self.play(&tables, at, 1, Vec::new(), Vec::new(), Vec::new());
+        self.intern(&mut tables, snapshot)
     }
 
-    pub(crate) fn image(&self, id: ImageId) -> Arc<Image> {
-        self.shelves().images[id].clone()
+    pub(crate) fn snapshot(&self, id: SnapshotId) -> Arc<Snapshot> {
+        self.tables().snapshots[id].clone()
     }
 
     /// Whether that replica claims to have applied that write.
-    pub(crate) fn covers(&self, image: &Image, write: WriteId) -> bool {
-        self.rules.covers(&image.replica, self.dot(write))
+    pub(crate) fn covers(&self, snapshot: &Snapshot, write: WriteId) -> bool {
+        self.rules.covers(&snapshot.replica, self.dot(write))
     }
 
     pub(crate) fn dot(&self, write: WriteId) -> Dot {
-        self.shelves().writes.get(write).entry.dot
+        self.tables().writes.get(write).entry.dot
     }
 
     /// Describes a write.
     pub(crate) fn describe(&self, write: WriteId) -> String {
-        let shelves = self.shelves();
-        let Write { ask, at, entry, .. } = shelves.writes.get(write);
-        format!("{ask:?} of replica {at} (its write {})", entry.dot.counter)
+        let tables = self.tables();
+        let Write { op, at, entry, .. } = tables.writes.get(write);
+        format!("{op:?} of replica {at} (its write {})", entry.dot.counter)
     }
 
     /// The replica after a step; `None` if the step is impossible.
-    pub(crate) fn step(&self, before: ImageId, step: Step) -> Option<ImageId> {
-        let mut shelves = self.shelves();
-        if let Some(known) = shelves.steps.get(&(before, step)) {
+    pub(crate) fn step(&self, before: SnapshotId, step: Step) -> Option<SnapshotId> {
+        let mut tables = self.tables();
+        if let Some(known) = tables.steps.get(&(before, step)) {
             return *known;
         }
-        let image = shelves.images[before].clone();
-        let after = self.take(&mut shelves, &image, step).map(|image| self.shelve(&mut shelves, image));
-        shelves.steps.insert((before, step), after);
+        let snapshot = tables.snapshots[before].clone();
+        let after =
+            self.execute(&mut tables, &snapshot, step).map(|snapshot| self.intern(&mut tables, snapshot));
+        tables.steps.insert((before, step), after);
         after
     }
 
-    fn shelves(&self) -> std::sync::MutexGuard<'_, Shelves> {
-        self.shelves.lock().expect("a lock that is not poisoned, because a panic ends the check")
+    fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {
+        self.tables.lock().expect("a lock that is not poisoned, because a panic ends the check")
     }
 
-    fn take(&self, shelves: &mut Shelves, image: &Image, step: Step) -> Option<(Outside, Image)> {
-        let (mut committed, mut staged) = (image.committed.clone(), image.staged.clone());
-        let mut script = image.script.clone();
-        let mut generation = image.generation;
+    fn execute(
+        &self,
+        tables: &mut Tables,
+        snapshot: &Snapshot,
+        step: Step,
+    ) -> Option<(Fingerprint, Snapshot)> {
+        let (mut committed, mut staged) = (snapshot.committed.clone(), snapshot.staged.clone());
+        let mut script = snapshot.script.clone();
+        let mut generation = snapshot.generation;
         match step {
             Step::Recover(_) => return None,
-            Step::Local(ask) => staged.push(self.write(shelves, image, ask)?),
+            Step::Local(op) => staged.push(self.write(tables, snapshot, op)?),
             Step::Remote(id) => staged.extend((!staged.contains(&id)).then_some(id)),
             Step::Commit if staged.is_empty() => return None,
             Step::Commit => {
@@ -154,26 +160,26 @@ impl<R: Rules> Library<R> {
         if !matches!(step, Step::Crash { .. }) {
             script.push(step);
         }
-        Some(self.play(shelves, image.at, generation, script, committed, staged))
+        Some(self.play(tables, snapshot.at, generation, script, committed, staged))
     }
 
     /// The write that the replica would make, determined by playing its script.
-    fn write(&self, shelves: &mut Shelves, image: &Image, ask: Ask) -> Option<WriteId> {
-        let mut script = image.script.clone();
-        script.push(Step::Local(ask));
-        let (replica, ..) = self.rebuild(shelves, image.at, image.generation, &script)?;
+    fn write(&self, tables: &mut Tables, snapshot: &Snapshot, op: ClientOp) -> Option<WriteId> {
+        let mut script = snapshot.script.clone();
+        script.push(Step::Local(op));
+        let (replica, ..) = self.rebuild(tables, snapshot.at, snapshot.generation, &script)?;
         let entry = replica.staged().last()?.clone();
-        let seen = image.delivered.iter().chain(&image.staged).copied().collect();
-        let kills = shelves.writes.kills(ask, &seen);
-        let includes = shelves.writes.includes(ask, image.at, &seen);
-        Some(shelves.writes.id(Write { entry, ask, at: image.at, kills, includes }))
+        let seen = snapshot.delivered.iter().chain(&snapshot.staged).copied().collect();
+        let overwrites = tables.writes.overwrites(op, &seen);
+        let includes = tables.writes.includes(op, snapshot.at, &seen);
+        Some(tables.writes.id(Write { entry, op, at: snapshot.at, overwrites, includes }))
     }
 
     /// Plays a script. Returns the replica, all received entries, and whether it refused any; `None` if an operation
     /// was impossible.
     fn rebuild(
         &self,
-        shelves: &Shelves,
+        tables: &Tables,
         at: usize,
         generation: u64,
         script: &[Step],
@@ -183,16 +189,16 @@ impl<R: Rules> Library<R> {
         for step in script {
             match *step {
                 Step::Recover(id) => {
-                    let entry = shelves.writes.get(id).entry.clone();
+                    let entry = tables.writes.get(id).entry.clone();
                     replica.recover(Entry::clone(&entry));
                     arrived.push(entry);
                 }
-                Step::Local(ask) => {
-                    replica.stage_local(&[ask.op(self.key.clone(), at)], wall(at)).ok()?;
+                Step::Local(op) => {
+                    replica.stage_local(&[op.to_op(self.key.clone(), at)], wall(at)).ok()?;
                     waiting.extend(replica.staged().last().cloned());
                 }
                 Step::Remote(id) => {
-                    let entry = &shelves.writes.get(id).entry;
+                    let entry = &tables.writes.get(id).entry;
                     waiting.push(entry.clone());
                     if let Some(entry) = self.rules.arrive(&replica, entry) {
                         has_refused |= matches!(replica.stage_remote(entry, wall(at)), Staged::Refused(_));
@@ -214,26 +220,26 @@ impl<R: Rules> Library<R> {
 
     fn play(
         &self,
-        shelves: &Shelves,
+        tables: &Tables,
         at: usize,
         generation: u64,
         script: Vec<Step>,
         committed: Vec<WriteId>,
         staged: Vec<WriteId>,
-    ) -> (Outside, Image) {
+    ) -> (Fingerprint, Snapshot) {
         let (mut replica, arrived, has_refused) = self
-            .rebuild(shelves, at, generation, &script)
+            .rebuild(tables, at, generation, &script)
             .expect("a script that can be played, because its last step was tried");
         let delivered: BTreeSet<WriteId> = committed.iter().copied().collect();
         let read = self.rules.read(&replica, &self.key, &arrived);
-        let verdict = shelves.writes.judge(&delivered, read.as_ref());
-        let differs = !self.is_as_recovered(shelves, &replica, &read, &delivered);
+        let verdict = tables.writes.compare_with_spec(&delivered, read.as_ref());
+        let differs = !self.equals_replay(tables, &replica, &read, &delivered);
         // The next write reveals the remaining state. It is never committed, so it stays invisible.
         let probe = "probe".parse().expect("a key, because it is a short word");
         let probed = replica.stage_local(&[Op::Increment { key: probe, by: 1 }], wall(at));
         let next =
             probed.ok().and_then(|_| replica.staged().last()).expect("an increment is always possible");
-        let outside = (
+        let fingerprint = (
             delivered.iter().copied().collect(),
             staged.clone(),
             replica.digest().to_bytes(),
@@ -243,7 +249,7 @@ impl<R: Rules> Library<R> {
             next.dot,
             next.hlc,
         );
-        let image = Image {
+        let snapshot = Snapshot {
             at,
             generation,
             script,
@@ -255,32 +261,32 @@ impl<R: Rules> Library<R> {
             differs,
             has_refused,
         };
-        (outside, image)
+        (fingerprint, snapshot)
     }
 
     /// Whether the replica equals a new one that has read the same entries: state is a function of their set.
-    fn is_as_recovered(
+    fn equals_replay(
         &self,
-        shelves: &Shelves,
+        tables: &Tables,
         replica: &Replica,
         read: &Option<Read>,
         delivered: &BTreeSet<WriteId>,
     ) -> bool {
         let mut other = Replica::new(replica_id(9, 1));
         for id in delivered {
-            other.recover(Entry::clone(&shelves.writes.get(*id).entry));
+            other.recover(Entry::clone(&tables.writes.get(*id).entry));
         }
-        let outside = |replica: &Replica| {
+        let fingerprint = |replica: &Replica| {
             (replica.digest(), replica.clock_digest(), replica.clock().clone(), replica.pending_removals())
         };
-        outside(replica) == outside(&other) && *read == other.get(&self.key)
+        fingerprint(replica) == fingerprint(&other) && *read == other.get(&self.key)
     }
 
-    fn shelve(&self, shelves: &mut Shelves, (outside, image): (Outside, Image)) -> ImageId {
-        let Shelves { images, numbers, .. } = shelves;
-        *numbers.entry(outside).or_insert_with(|| {
-            images.push(Arc::new(image));
-            images.len() - 1
+    fn intern(&self, tables: &mut Tables, (fingerprint, snapshot): (Fingerprint, Snapshot)) -> SnapshotId {
+        let Tables { snapshots, numbers, .. } = tables;
+        *numbers.entry(fingerprint).or_insert_with(|| {
+            snapshots.push(Arc::new(snapshot));
+            snapshots.len() - 1
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::rules::Rules;
 use super::writes::{WriteId, Writes};
-use crate::deltas::writes::Ask;
+use crate::deltas::writes::ClientOp;
 use chinwag_base::{Key, ReplicaId, WallTime};
 use chinwag_crdt::{
     Checkpoint, Cursor, Dot, Entry, Extent, Part, PartId, Replica, Row, Slice, Staged, TransferContext,
@@ -12,7 +12,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 /// The number of a promise.
-pub type PromiseId = usize;
+pub type ContextId = usize;
 /// The number of a slice.
 pub type SliceId = usize;
 
@@ -22,7 +22,7 @@ pub enum Step {
     /// A client's operation, durable at once.
     Local {
         /// The operation.
-        ask: Ask,
+        op: ClientOp,
         /// The index of its key.
         key: usize,
         /// Number of writes made before, which determines the time.
@@ -31,7 +31,7 @@ pub enum Step {
     /// An entry is received.
     Entry(WriteId),
     /// A session starts.
-    Promise(PromiseId),
+    Promise(ContextId),
     /// A slice is received.
     Join(SliceId),
     /// The session ends after all slices.
@@ -86,18 +86,18 @@ impl Disk {
 
 /// Messages, each stored once.
 #[derive(Debug)]
-pub(crate) struct Messages<T> {
+pub(crate) struct Interner<T> {
     all: Vec<T>,
     by_text: HashMap<String, Vec<usize>>,
 }
 
-impl<T> Default for Messages<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Messages { all: Vec::new(), by_text: HashMap::new() }
+        Interner { all: Vec::new(), by_text: HashMap::new() }
     }
 }
 
-impl<T: Debug + PartialEq> Messages<T> {
+impl<T: Debug + PartialEq> Interner<T> {
     pub(crate) fn id(&mut self, message: T) -> usize {
         let same = self.by_text.entry(format!("{message:?}")).or_default();
         same.iter().copied().find(|id| self.all[*id] == message).unwrap_or_else(|| {
@@ -114,79 +114,85 @@ impl<T: Debug + PartialEq> Messages<T> {
 
 /// All messages sent in any state of a model.
 #[derive(Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct SentMessages {
     pub(crate) writes: Writes,
-    pub(crate) promises: Messages<TransferContext>,
-    pub(crate) slices: Messages<Slice>,
+    pub(crate) contexts: Interner<TransferContext>,
+    pub(crate) slices: Interner<Slice>,
 }
 
 /// A running process.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct Process {
     pub(crate) replica: Replica,
     pub(crate) disk: Disk,
     /// Whether all slices of the session have arrived.
-    pub(crate) is_told: bool,
+    pub(crate) has_all_slices: bool,
     /// Whether it has refused any message.
     pub(crate) has_refused: bool,
     /// Whether it has dropped floors, which may return after a restart.
     pub(crate) has_dropped: bool,
 }
 
-impl Life {
+impl Process {
     pub(crate) fn new(me: ReplicaId, disk: Disk) -> Self {
         let replica = disk.start(me);
-        Life { replica, disk, is_told: false, has_refused: false, has_dropped: false }
+        Process { replica, disk, has_all_slices: false, has_refused: false, has_dropped: false }
     }
 
     /// Executes a step; `None` if it is impossible. Restarts are handled separately.
-    pub(crate) fn step(&mut self, rules: &impl Rules, said: &Said, keys: &[Key], step: &Step) -> Option<()> {
+    pub(crate) fn step(
+        &mut self,
+        rules: &impl Rules,
+        sent: &SentMessages,
+        keys: &[Key],
+        step: &Step,
+    ) -> Option<()> {
         match step {
-            Step::Local { ask, key, count } => self.local(*ask, keys[*key].clone(), *count)?,
-            Step::Entry(id) => self.entry(rules, &said.writes.get(*id).entry),
+            Step::Local { op, key, count } => self.local(*op, keys[*key].clone(), *count)?,
+            Step::Entry(id) => self.entry(rules, &sent.writes.get(*id).entry),
             Step::Promise(id) => {
-                let promise = said.promises.get(*id).clone();
+                let promise = sent.contexts.get(*id).clone();
                 self.has_refused |= self.replica.admit_context(&promise, |_| true).is_err();
                 self.replica.begin_transfer(promise.clone());
-                self.is_told = false;
+                self.has_all_slices = false;
                 self.disk.log(&self.replica, Row::TransferBegun(promise));
             }
             Step::Join(id) => {
                 self.replica.session()?;
-                let slice = said.slices.get(*id);
+                let slice = sent.slices.get(*id);
                 for slice in rules.joined(slice) {
                     self.has_refused |= self.replica.admit_slice(&slice).is_err();
                     self.replica.join(&slice);
                     self.disk.log(&self.replica, Row::Slice(slice));
                 }
-                self.is_told = rules.is_last(slice);
+                self.has_all_slices = rules.is_last(slice);
             }
             Step::Cover => {
-                self.replica.session().filter(|_| self.is_told)?;
+                self.replica.session().filter(|_| self.has_all_slices)?;
                 self.replica.complete_transfer();
                 self.disk.log(&self.replica, Row::TransferCompleted);
             }
             Step::Break => {
                 self.replica.session()?;
                 self.replica.abort_transfer();
-                if rules.logs_what_is_broken() {
+                if rules.logs_abandoned_sessions() {
                     self.disk.log(&self.replica, Row::TransferAborted);
                 }
             }
-            Step::DropFloors(over) => {
+            Step::DropFloors(droppable_floors) => {
                 self.has_dropped = true;
-                (self.replica.drop_floors(|replica| over.contains(&replica)) > 0).then_some(())?;
+                (self.replica.drop_floors(|replica| droppable_floors.contains(&replica)) > 0).then_some(())?;
             }
             Step::Checkpoint => self.disk.checkpoint(&mut self.replica),
             Step::Restart => return None,
         }
-        self.is_told &= self.replica.session().is_some();
+        self.has_all_slices &= self.replica.session().is_some();
         Some(())
     }
 
-    fn local(&mut self, ask: Ask, key: Key, count: usize) -> Option<()> {
+    fn local(&mut self, op: ClientOp, key: Key, count: usize) -> Option<()> {
         let at = usize::from(self.replica.me().node.as_bytes()[0]) - 1;
-        self.replica.stage_local(&[ask.op(key, at)], wall(count)).ok()?;
+        self.replica.stage_local(&[op.to_op(key, at)], wall(count)).ok()?;
         let entry = self.replica.staged().last()?.clone();
         self.replica.commit();
         self.disk.log(&self.replica, Row::Bundle(Arc::new(entry.into())));
@@ -197,7 +203,7 @@ impl Life {
         match self.replica.stage_remote(Entry::clone(entry), wall(0)) {
             Staged::New => drop(self.replica.commit()),
             // Recovery ignores sessions.
-            Staged::InTransfer if rules.takes_what_is_promised() => {
+            Staged::InTransfer if rules.accepts_covered_entries() => {
                 _ = self.replica.recover(Entry::clone(entry));
             }
             Staged::Duplicate | Staged::InTransfer => return,
@@ -216,57 +222,57 @@ fn wall(count: usize) -> WallTime {
 }
 
 /// A comparable and hashable dot: node, generation, counter.
-type Name = (u8, u64, u64);
+type DotKey = (u8, u64, u64);
 
-fn name(dot: Dot) -> Name {
+fn dot_key(dot: Dot) -> DotKey {
     (dot.replica.node.as_bytes()[0], dot.replica.generation.get(), dot.counter)
 }
 
 /// A part without the data derived from its dot; a run as its four numbers.
-type PartName = (u8, Name, Option<[u64; 4]>, Option<[u64; 4]>);
+type PartKey = (u8, DotKey, Option<[u64; 4]>, Option<[u64; 4]>);
 
-fn part_name(part: &Part) -> PartName {
+fn part_key(part: &Part) -> PartKey {
     let numbers = |run: &chinwag_crdt::Run| [run.start, run.last, run.plus, run.minus];
     match part {
-        Part::Sibling { dot, .. } => (0, name(*dot), None, None),
-        Part::Element { dot, .. } => (1, name(*dot), None, None),
+        Part::Sibling { dot, .. } => (0, dot_key(*dot), None, None),
+        Part::Element { dot, .. } => (1, dot_key(*dot), None, None),
         Part::Share { replica, run, floor } => {
-            (2, name(Dot::new(*replica, 0)), run.as_ref().map(numbers), floor.as_ref().map(numbers))
+            (2, dot_key(Dot::new(*replica, 0)), run.as_ref().map(numbers), floor.as_ref().map(numbers))
         }
-        Part::Flag { dot } => (3, name(*dot), None, None),
-        Part::Lease { dot, .. } => (4, name(*dot), None, None),
+        Part::Flag { dot } => (3, dot_key(*dot), None, None),
+        Part::Lease { dot, .. } => (4, dot_key(*dot), None, None),
     }
 }
 
 /// The progress of a session.
-type Done = Option<(Key, Option<(u8, Name)>)>;
+type SessionProgress = Option<(Key, Option<(u8, DotKey)>)>;
 
-fn done(place: &Cursor) -> (Key, Option<(u8, Name)>) {
+fn done(place: &Cursor) -> (Key, Option<(u8, DotKey)>) {
     let id = place.part.map(|part| match part {
-        PartId::Sibling(dot) => (0, name(dot)),
-        PartId::Element(dot) => (1, name(dot)),
-        PartId::Share(replica) => (2, name(Dot::new(replica, 0))),
-        PartId::Flag(dot) => (3, name(dot)),
-        PartId::Lease(dot) => (4, name(dot)),
+        PartId::Sibling(dot) => (0, dot_key(dot)),
+        PartId::Element(dot) => (1, dot_key(dot)),
+        PartId::Share(replica) => (2, dot_key(Dot::new(replica, 0))),
+        PartId::Flag(dot) => (3, dot_key(dot)),
+        PartId::Lease(dot) => (4, dot_key(dot)),
     });
     (place.key.clone(), id)
 }
 
 /// Everything in a replica that determines its observable state and future behaviour.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Outside {
+pub(crate) struct Fingerprint {
     clock: [u8; 16],
     digest: [u8; 16],
-    session: Option<([u8; 16], Done)>,
-    cells: Vec<(Key, Vec<PartName>)>,
-    doomed: Vec<(Name, Key)>,
+    session: Option<([u8; 16], SessionProgress)>,
+    cells: Vec<(Key, Vec<PartKey>)>,
+    doomed: Vec<(DotKey, Key)>,
 }
 
-impl Outside {
+impl Fingerprint {
     pub(crate) fn of(replica: &Replica) -> Self {
-        let cell = |(key, parts): (Key, Vec<Part>)| (key, parts.iter().map(part_name).collect());
+        let cell = |(key, parts): (Key, Vec<Part>)| (key, parts.iter().map(part_key).collect());
         let session = replica.session().map(|s| (s.clock.digest().to_bytes(), s.done.as_ref().map(done)));
-        Outside {
+        Fingerprint {
             clock: replica.clock_digest().to_bytes(),
             digest: replica.digest().to_bytes(),
             session,
@@ -275,7 +281,7 @@ impl Outside {
                 .transfer_context()
                 .pending_removals
                 .into_iter()
-                .map(|(dot, key)| (name(dot), key))
+                .map(|(dot, key)| (dot_key(dot), key))
                 .collect(),
         }
     }

@@ -8,7 +8,7 @@ use chinwag_base::Generation;
 use chinwag_node::{Config, Input, Output, Recovered};
 
 /// A mutant that changes inputs or outputs.
-pub trait Saboteur {
+pub trait Interceptor {
     /// Called before the node handles an input. Returns the input to use instead; `None` drops it.
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         let _ = host;
@@ -34,9 +34,9 @@ pub trait Saboteur {
 }
 
 /// Two saboteurs, one after the other.
-impl Saboteur for [Box<dyn Saboteur>; 2] {
+impl Interceptor for [Box<dyn Interceptor>; 2] {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
-        self.iter_mut().try_fold(input, |input, saboteur| saboteur.input(host, input))
+        self.iter_mut().try_fold(input, |input, interceptor| interceptor.input(host, input))
     }
 
     fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
@@ -51,6 +51,6 @@ impl Saboteur for [Box<dyn Saboteur>; 2] {
         generation: &mut Generation,
         recovered: &mut Recovered,
     ) {
-        self.iter_mut().for_each(|saboteur| saboteur.start(host, config, generation, recovered));
+        self.iter_mut().for_each(|interceptor| interceptor.start(host, config, generation, recovered));
     }
 }

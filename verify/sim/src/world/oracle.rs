@@ -11,7 +11,7 @@ impl World {
     /// The hosts that a node has to count: those that it has learned of, unless their membership may have ended.
     fn members_for(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
-        let known = machine.disk.acquainted.union(&machine.shown).copied();
+        let known = machine.disk.known_members.union(&machine.shown).copied();
         let others = known.filter(move |other| *other != host);
         let is_certain = |other: &Host| !self.removed.contains(other) && !self.plan.laptops.is_guest(*other);
         others.filter(is_certain).chain([host])
@@ -50,7 +50,7 @@ impl World {
         let Some(ours) = digests(host) else { return };
         let mut facts = Vec::new();
         for (&peer, link) in &self.machines[host.index()].links {
-            let is_open = link.peer_life == self.machines[peer.index()].life
+            let is_open = link.peer_process == self.machines[peer.index()].process
                 && !self.network.is_cut(host, peer)
                 && !self.network.is_cut(peer, host)
                 && !self.network.is_stalled(link.connection);

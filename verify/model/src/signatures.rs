@@ -10,42 +10,42 @@ pub enum Signer {
     /// The subject itself.
     Subject,
     /// A malicious member.
-    Liar,
+    Forger,
 }
 
 /// Which records about the subject are accepted.
 #[derive(Debug, Clone)]
-pub struct Papers {
+pub struct SignatureOracle {
     overlay: OverlayId,
     grant: Grant,
     subject: Keypair,
-    liar: Keypair,
+    forger: Keypair,
     /// Cached, because a checker asks a million times.
     verified: BTreeMap<(Version, Signer), bool>,
 }
 
-impl Papers {
+impl SignatureOracle {
     /// The keys and records of one overlay with a subject and a malicious member.
     pub fn new() -> Self {
-        let [root, subject, liar] = [1, 2, 3].map(|secret| Keypair::from_secret([secret; 32]));
+        let [root, subject, forger] = [1, 2, 3].map(|secret| Keypair::from_secret([secret; 32]));
         let grant = Grant::by_root(&root, subject.id(), Role::Member);
         let overlay = OverlayId::of_root(&root.id());
-        let mut papers = Papers { overlay, grant, subject, liar, verified: BTreeMap::new() };
+        let mut signatures = SignatureOracle { overlay, grant, subject, forger, verified: BTreeMap::new() };
         for (generation, incarnation) in (1..=3).flat_map(|g| (1..=8).map(move |i| (g, i))) {
             for (state, signer) in [State::Alive, State::Stopped]
                 .into_iter()
-                .flat_map(|state| [Signer::Subject, Signer::Liar].map(|signer| (state, signer)))
+                .flat_map(|state| [Signer::Subject, Signer::Forger].map(|signer| (state, signer)))
             {
                 let (generation, incarnation) = (Generation::new(generation), Incarnation::new(incarnation));
                 let version = Version { generation, incarnation, state };
-                papers.verified.insert((version, signer), papers.verify(version, signer));
+                signatures.verified.insert((version, signer), signatures.verify(version, signer));
             }
         }
-        papers
+        signatures
     }
 
     /// Whether [`Record::verify`] accepts a record of that version that `signer` signed.
-    pub fn are_accepted(&self, version: Version, signer: Signer) -> bool {
+    pub fn accepts(&self, version: Version, signer: Signer) -> bool {
         let known = self.verified.get(&(version, signer)).copied();
         known.unwrap_or_else(|| self.verify(version, signer))
     }
@@ -69,14 +69,14 @@ impl Papers {
         };
         let keypair = match signer {
             Signer::Subject => &self.subject,
-            Signer::Liar => &self.liar,
+            Signer::Forger => &self.forger,
         };
         Record::sign_statement(keypair, self.grant.clone(), statement).verify(self.overlay).is_ok()
     }
 }
 
-impl Default for Papers {
+impl Default for SignatureOracle {
     fn default() -> Self {
-        Papers::new()
+        SignatureOracle::new()
     }
 }

@@ -2,9 +2,9 @@
 
 /// A set of small numbers.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Bits(Vec<u64>);
+pub(super) struct BitSet(Vec<u64>);
 
-impl Bits {
+impl BitSet {
     /// Adds a number. Returns whether it was new.
     pub(super) fn insert(&mut self, number: usize) -> bool {
         if self.0.len() <= number / 64 {
@@ -41,8 +41,8 @@ impl Bits {
     }
 
     /// The intersection.
-    pub(super) fn and(&self, other: &Bits) -> Bits {
-        Bits(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect())
+    pub(super) fn and(&self, other: &BitSet) -> BitSet {
+        BitSet(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect())
     }
 
     /// All numbers, ascending.
@@ -56,13 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_go_in_and_out() {
-        let mut bits = Bits::default();
+    fn a_bit_set_inserts_removes_and_intersects() {
+        let mut bits = BitSet::default();
         assert!(bits.is_empty() && !bits.contains(700));
         bits.insert(3);
         bits.insert(130);
         assert_eq!(bits.iter().collect::<Vec<_>>(), [3, 130]);
-        let mut other = Bits::default();
+        let mut other = BitSet::default();
         other.insert(3);
         assert_eq!(bits.and(&other).iter().collect::<Vec<_>>(), [3]);
         assert!(bits.remove(3) && !bits.remove(3) && !bits.remove(9_999));

@@ -15,27 +15,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// An advertised stall decays with a half-life of ten minutes; for this long the remainder still covers its length.
-const MEMORY: Duration = Duration::from_secs(300);
+const STALL_MEMORY: Duration = Duration::from_secs(300);
 /// Longer stalls aren't fully tolerated: the advertised mean is bounded, so that crashes stay detectable.
-const FORGIVEN_MAX: Duration = Duration::from_secs(30);
+const TOLERATED_STALL_MAX: Duration = Duration::from_secs(30);
 /// News reaches all members within this fraction of the aftermath.
-const NEWS_PER_AFTERMATH: u32 = 4;
+const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 
 /// The faults observed so far.
 #[derive(Debug)]
-pub(super) struct Excuses {
-    aftermath: Duration,
+pub(super) struct Exemptions {
+    grace_period: Duration,
     pub(super) faults: Faults,
     /// Pairs of hosts cut off from each other, in either direction, since the first cut that is open or whose aftermath
     /// isn't over.
-    apart: BTreeMap<Host, BTreeSet<Host>>,
+    cut_from: BTreeMap<Host, BTreeSet<Host>>,
     /// Hosts disturbed during that time.
     disturbed: BTreeSet<Host>,
     /// When a link was last cut.
     cut_until: Option<Moment>,
     stalls: BTreeMap<Host, Stalls>,
     /// Number of pauses that the advertised stall time covers.
-    forgivable: u64,
+    tolerated_pauses: u64,
 }
 
 /// The pauses of one process.
@@ -44,22 +44,22 @@ struct Stalls {
     /// When this process started, unless it is the host's first: an accusation may refer to the previous one.
     began: Option<Moment>,
     /// The longest pause before the latest one, and when it ended.
-    admitted: Option<(Duration, Moment)>,
+    advertised: Option<(Duration, Moment)>,
     /// The latest pause: its start, and its end if it is over.
     latest: Option<(Moment, Option<Moment>)>,
 }
 
-impl Excuses {
-    /// `aftermath` is how long after a fault it still excuses.
-    pub(super) fn new(aftermath: Duration) -> Self {
-        Excuses {
-            aftermath,
+impl Exemptions {
+    /// `grace_period` is how long after a fault it still excuses.
+    pub(super) fn new(grace_period: Duration) -> Self {
+        Exemptions {
+            grace_period,
             faults: Faults::default(),
-            apart: BTreeMap::new(),
+            cut_from: BTreeMap::new(),
             disturbed: BTreeSet::new(),
             cut_until: None,
             stalls: BTreeMap::new(),
-            forgivable: 0,
+            tolerated_pauses: 0,
         }
     }
 
@@ -68,11 +68,11 @@ impl Excuses {
         if self.faults.is_cut(now, Duration::ZERO) {
             self.cut_until = Some(now);
         }
-        if !self.faults.is_cut(now, self.aftermath) {
-            self.apart.clear();
+        if !self.faults.is_cut(now, self.grace_period) {
+            self.cut_from.clear();
             // A host disturbed just before a cut may be accused for that, and the cut can delay the news.
-            let (faults, aftermath) = (&self.faults, self.aftermath);
-            self.disturbed.retain(|host| faults.is_disturbed(*host, now, aftermath));
+            let (faults, grace_period) = (&self.faults, self.grace_period);
+            self.disturbed.retain(|host| faults.is_disturbed(*host, now, grace_period));
         }
         match &observation.fact {
             Fact::Started { host } | Fact::Stopped { host, .. } => {
@@ -87,18 +87,18 @@ impl Excuses {
             Fact::Resumed { host } => {
                 self.stalls.entry(*host).or_default().resume(now);
                 self.disturbed.insert(*host);
-                self.forgivable += u64::from(self.is_forgiven(*host, now));
+                self.tolerated_pauses += u64::from(self.is_tolerated(*host, now));
             }
             // No advertised stall covers a sleep.
-            Fact::Skipped { .. } => {
+            Fact::TimeSkipped { .. } => {
                 self.stalls
                     .values_mut()
                     .for_each(|it| *it = Stalls { began: Some(now), ..Stalls::default() });
                 self.disturbed.extend(self.stalls.keys());
             }
             Fact::Cut { from, to } => {
-                self.apart.entry(*from).or_default().insert(*to);
-                self.apart.entry(*to).or_default().insert(*from);
+                self.cut_from.entry(*from).or_default().insert(*to);
+                self.cut_from.entry(*to).or_default().insert(*from);
             }
             _ => {}
         }
@@ -106,35 +106,38 @@ impl Excuses {
     }
 
     /// Number of pauses that must not lead to a verdict.
-    pub(super) fn forgivable(&self) -> u64 {
-        self.forgivable
+    pub(super) fn tolerated_pauses(&self) -> u64 {
+        self.tolerated_pauses
     }
 
     /// Whether `host` is excused for declaring the running host `about` down; `alone`: by silence, without NACKs.
-    pub(super) fn excuse(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
-        let is_disturbed = |it| self.faults.is_disturbed(it, now, self.aftermath);
+    pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
+        let is_disturbed = |it| self.faults.is_disturbed(it, now, self.grace_period);
         is_disturbed(host)
-            || is_disturbed(about) && !self.is_forgiven(about, now)
-            || self.faults.is_cut(now, self.aftermath) && self.may_be_cut_off(host, about, alone)
+            || is_disturbed(about) && !self.is_tolerated(about, now)
+            || self.faults.is_cut(now, self.grace_period) && self.may_be_cut_off(host, about, alone)
     }
 
     fn may_be_cut_off(&self, host: Host, about: Host, alone: bool) -> bool {
-        let apart = self.apart.get(&about);
+        let cut_from = self.cut_from.get(&about);
         self.disturbed.contains(&about)
-            || apart.is_some_and(|apart| apart.len() > 1 || alone && apart.contains(&host))
+            || cut_from.is_some_and(|cut_from| cut_from.len() > 1 || alone && cut_from.contains(&host))
     }
 
     /// Whether the advertised stall time covers the latest pause of a host.
-    fn is_forgiven(&self, host: Host, now: Moment) -> bool {
+    fn is_tolerated(&self, host: Host, now: Moment) -> bool {
         let Some(stalls) = self.stalls.get(&host) else { return false };
-        let (Some((longest, ended)), Some((begin, end))) = (stalls.admitted, stalls.latest) else {
+        let (Some((longest, ended)), Some((begin, end))) = (stalls.advertised, stalls.latest) else {
             return false;
         };
         let lasted = end.unwrap_or(now).since(begin);
-        let is_known = begin.since(ended) >= self.aftermath / NEWS_PER_AFTERMATH
+        let is_known = begin.since(ended) >= self.grace_period / SPREADS_PER_GRACE_PERIOD
             && self.cut_until.is_none_or(|cut| cut < ended);
-        let is_meant = stalls.began.is_none_or(|began| now.since(began) > self.aftermath);
-        is_known && is_meant && lasted <= longest.min(FORGIVEN_MAX) && now.since(ended) <= MEMORY
+        let is_about_this_process = stalls.began.is_none_or(|began| now.since(began) > self.grace_period);
+        is_known
+            && is_about_this_process
+            && lasted <= longest.min(TOLERATED_STALL_MAX)
+            && now.since(ended) <= STALL_MEMORY
     }
 }
 
@@ -142,8 +145,8 @@ impl Stalls {
     fn pause(&mut self, now: Moment) {
         if let Some((begin, Some(end))) = self.latest {
             let lasted = end.since(begin);
-            if self.admitted.is_none_or(|(longest, _)| longest <= lasted) {
-                self.admitted = Some((lasted, end));
+            if self.advertised.is_none_or(|(longest, _)| longest <= lasted) {
+                self.advertised = Some((lasted, end));
             }
         }
         self.latest = Some((now, None));
@@ -162,38 +165,38 @@ mod tests {
     use super::*;
 
     /// Whether host 0 is excused for declaring host 1 down at `ms`; the aftermath is 500 ms.
-    fn excused(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
-        let mut excuses = Excuses::new(patience().aftermath);
-        (0..5).for_each(|host| excuses.observe(&at(0, started(host))));
-        history.iter().for_each(|(ms, fact)| excuses.observe(&at(*ms, fact.clone())));
-        excuses.observe(&at(ms, believed(0, 1, chinwag_membership::State::Down)));
-        excuses.excuse(Moment::from_millis(ms), Host(0), Host(1), alone)
+    fn exempted(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
+        let mut exemptions = Exemptions::new(time_limits().grace_period);
+        (0..5).for_each(|host| exemptions.observe(&at(0, started(host))));
+        history.iter().for_each(|(ms, fact)| exemptions.observe(&at(*ms, fact.clone())));
+        exemptions.observe(&at(ms, member_changed(0, 1, chinwag_membership::State::Down)));
+        exemptions.exempts(Moment::from_millis(ms), Host(0), Host(1), alone)
     }
 
     #[test]
-    fn a_cut_to_one_host_excuses_no_verdict() {
+    fn a_cut_to_one_host_exempts_no_verdict() {
         for cut in [(2_000, cut(1, 2)), (2_000, cut(0, 1)), (2_000, cut(2, 3))] {
-            assert!(!excused(&[cut], 9_000, false));
+            assert!(!exempted(&[cut], 9_000, false));
         }
-        assert!(excused(&[(2_000, cut(1, 0))], 40_000, true), "by silence, for itself");
-        assert!(!excused(&[(2_000, cut(1, 2))], 40_000, true), "but it hears it");
+        assert!(exempted(&[(2_000, cut(1, 0))], 40_000, true), "by silence, for itself");
+        assert!(!exempted(&[(2_000, cut(1, 2))], 40_000, true), "but it hears it");
     }
 
     #[test]
-    fn two_cuts_may_accuse_until_their_aftermath_is_over() {
-        let cuts = [(2_000, cut(1, 2)), (2_000, cut(3, 1)), (3_000, mended(1, 2)), (4_000, mended(3, 1))];
-        assert!(excused(&cuts, 4_500, false));
-        assert!(!excused(&cuts, 4_501, false));
+    fn two_cuts_exempt_a_verdict_for_the_grace_period() {
+        let cuts = [(2_000, cut(1, 2)), (2_000, cut(3, 1)), (3_000, restored(1, 2)), (4_000, restored(3, 1))];
+        assert!(exempted(&cuts, 4_500, false));
+        assert!(!exempted(&cuts, 4_501, false));
         let later = [&cuts[..], &[(5_000, cut(1, 2))]].concat();
-        assert!(!excused(&later, 5_100, false), "the other cut is forgotten");
+        assert!(!exempted(&later, 5_100, false), "the other cut is forgotten");
     }
 
     #[test]
-    fn a_disturbed_host_may_be_accused_while_cuts_delay_news() {
+    fn a_recently_paused_host_may_be_accused_while_cuts_delay_updates() {
         let before = [(1_800, paused(1)), (1_900, resumed(1)), (2_000, cut(2, 3))];
-        assert!(excused(&before, 9_000, false));
+        assert!(exempted(&before, 9_000, false));
         let long_before = [(1_400, paused(1)), (1_499, resumed(1)), (2_000, cut(2, 3))];
-        assert!(!excused(&long_before, 9_000, false));
+        assert!(!exempted(&long_before, 9_000, false));
     }
 
     #[test]
@@ -201,14 +204,14 @@ mod tests {
         let stalls = |second: u64| {
             vec![(1_000, paused(1)), (4_000, resumed(1)), (10_000, paused(1)), (10_000 + second, resumed(1))]
         };
-        assert!(excused(&stalls(3_000)[..1], 3_000, false), "the first time");
-        assert!(!excused(&stalls(3_000)[..3], 12_900, false), "the second");
-        assert!(!excused(&stalls(3_000), 13_100, false), "and just after it");
-        assert!(excused(&stalls(3_001)[..3], 13_001, false), "it lasts longer");
+        assert!(exempted(&stalls(3_000)[..1], 3_000, false), "the first time");
+        assert!(!exempted(&stalls(3_000)[..3], 12_900, false), "the second");
+        assert!(!exempted(&stalls(3_000), 13_100, false), "and just after it");
+        assert!(exempted(&stalls(3_001)[..3], 13_001, false), "it lasts longer");
         let with = |ms, fact| [&stalls(3_000)[..2], &[(ms, fact)], &stalls(3_000)[2..]].concat();
-        assert!(excused(&with(5_000, stopped(1)), 12_900, false), "another process");
-        assert!(excused(&with(5_000, cut(3, 4)), 12_900, false), "not all may know");
-        let hasty = [(1_000, paused(1)), (4_000, resumed(1)), (4_100, paused(1))];
-        assert!(excused(&hasty, 5_000, false), "not all may know yet");
+        assert!(exempted(&with(5_000, stopped(1)), 12_900, false), "another process");
+        assert!(exempted(&with(5_000, cut(3, 4)), 12_900, false), "not all may know");
+        let too_soon = [(1_000, paused(1)), (4_000, resumed(1)), (4_100, paused(1))];
+        assert!(exempted(&too_soon, 5_000, false), "not all may know yet");
     }
 }

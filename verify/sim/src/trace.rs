@@ -12,7 +12,7 @@ use chinwag_node::{Event, Input};
 
 /// The source of a trace line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Line {
+pub enum LineKind {
     /// An input of a node: a frame, a connection.
     Input,
     /// An event of a node.
@@ -22,7 +22,7 @@ pub enum Line {
 }
 
 /// The kind of a frame as one word.
-pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static str> {
+pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static str> {
     Some(match wire::decode(lane, bytes).ok()? {
         Frame::Membership(message) => match message {
             Membership::HolePunch(_) => "hole-punch",
@@ -49,12 +49,12 @@ pub(crate) fn kind_of(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static
 }
 
 /// An input as text; `None` if it isn't shown.
-pub(crate) fn of_input(world: &World, host: Host, input: &Input) -> Option<String> {
+pub(crate) fn describe_input(world: &World, host: Host, input: &Input) -> Option<String> {
     match input {
         Input::Frame { from, lane, bytes } => {
             let from = name(world, from);
             let what = match wire::decode(*lane, bytes) {
-                Ok(frame) => of_frame(world, &frame),
+                Ok(frame) => describe_frame(world, &frame),
                 Err(why) => format!("{why}"),
             };
             Some(format!("{host} <- {from}  {what}"))
@@ -80,7 +80,7 @@ fn name(world: &World, id: &NodeId) -> String {
     world.host_of(id).map_or_else(|| id.short(), |host| host.to_string())
 }
 
-fn of_frame(world: &World, frame: &Frame) -> String {
+fn describe_frame(world: &World, frame: &Frame) -> String {
     match frame {
         Frame::Membership(message) => match message {
             Membership::HolePunch(_) => "hole-punch".into(),
@@ -96,8 +96,9 @@ fn of_frame(world: &World, frame: &Frame) -> String {
                 format!("ping-req-reply {} {found}", name(world, &finding.subject))
             }
             Membership::Updates(updates) | Membership::View(updates) => {
-                let told: Vec<String> = updates.iter().map(|update| of_update(world, update)).collect();
-                format!("updates {}", told.join(", "))
+                let updates: Vec<String> =
+                    updates.iter().map(|update| describe_update(world, update)).collect();
+                format!("updates {}", updates.join(", "))
             }
             Membership::Want(ids) => format!("wants {} records", ids.len()),
             Membership::Hello(_) => "hello".to_owned(),
@@ -138,7 +139,7 @@ fn of_frame(world: &World, frame: &Frame) -> String {
     }
 }
 
-fn of_update(world: &World, update: &Update) -> String {
+fn describe_update(world: &World, update: &Update) -> String {
     match update {
         Update::Record(record) => {
             let version = record.version();
@@ -151,7 +152,7 @@ fn of_update(world: &World, update: &Update) -> String {
 }
 
 /// An event as text; `None` if it isn't shown.
-pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<String> {
+pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option<String> {
     use chinwag_gossip::Event as G;
     use chinwag_membership::Event as M;
     let what = match event {
@@ -206,14 +207,16 @@ pub(crate) fn of_event(world: &World, host: Host, event: &Event) -> Option<Strin
 }
 
 /// An observation as text; `None` if it isn't shown.
-pub(crate) fn of_fact(fact: &Fact) -> Option<String> {
+pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
     Some(match fact {
         Fact::Started { host } => format!("-- {host} starts"),
         Fact::Stopped { host, how: Stop::Killed } => format!("-- {host} is killed"),
         Fact::Stopped { host, how: Stop::PowerCut } => format!("-- {host} loses its power"),
         Fact::Stopped { host, how: Stop::Clean } => format!("-- {host} ends"),
-        Fact::Skipped { time } => format!("-- {} hours pass", time.as_secs() / 3_600),
-        Fact::RecordDeleteAsked { request, key } => format!("request {} deletes the record {key}", request.0),
+        Fact::TimeSkipped { time } => format!("-- {} hours pass", time.as_secs() / 3_600),
+        Fact::RecordDeleteRequested { request, key } => {
+            format!("request {} deletes the record {key}", request.0)
+        }
         Fact::Paused { host } => format!("-- {host} is stopped"),
         Fact::Resumed { host } => format!("-- {host} goes on"),
         Fact::Damaged { host, how, lost } => {
@@ -221,26 +224,26 @@ pub(crate) fn of_fact(fact: &Fact) -> Option<String> {
             format!("-- the disk of {host}: {how}, {} writes gone", lost.len())
         }
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
-        Fact::Mended { from, to } => format!("-- {from} -> {to} is mended"),
+        Fact::Restored { from, to } => format!("-- {from} -> {to} is mended"),
         Fact::Healed => "-- everything is mended".to_owned(),
         Fact::Meshed => "-- all hosts see each other alive".to_owned(),
-        Fact::Asked { host, ops, .. } => {
-            let ops: Vec<String> = ops.iter().map(of_op).collect();
+        Fact::WriteRequested { host, ops, .. } => {
+            let ops: Vec<String> = ops.iter().map(describe_op).collect();
             format!("{host} is requested to {}", ops.join(", "))
         }
-        Fact::Answered { request, answer } => match answer {
+        Fact::WriteAnswered { request, answer } => match answer {
             crate::observation::Answer::Written { holders, met, .. } => {
                 let wait = if *met { "" } else { ", too few" };
                 format!("request {} is durable on {holders}{wait}", request.0)
             }
             crate::observation::Answer::Refused => format!("request {} is refused", request.0),
         },
-        Fact::Applied { host, key, what, .. } => format!("{host} {}", of_change(key.as_str(), what)),
+        Fact::Applied { host, key, what, .. } => format!("{host} {}", describe_change(key.as_str(), what)),
         _ => return None,
     })
 }
 
-fn of_op(op: &chinwag_crdt::Op) -> String {
+fn describe_op(op: &chinwag_crdt::Op) -> String {
     use chinwag_crdt::Op;
     let text = |value: &chinwag_base::Value| value.as_text().unwrap_or("?").to_owned();
     match op {
@@ -251,12 +254,12 @@ fn of_op(op: &chinwag_crdt::Op) -> String {
         Op::Remove { key, element } => format!("remove {} from {key}", text(element)),
         Op::Enable { key } => format!("enable {key}"),
         Op::Disable { key } => format!("disable {key}"),
-        Op::Leased { op, .. } => format!("as a lease: {}", of_op(op)),
-        Op::If { op, .. } => format!("conditionally: {}", of_op(op)),
+        Op::Leased { op, .. } => format!("as a lease: {}", describe_op(op)),
+        Op::If { op, .. } => format!("conditionally: {}", describe_op(op)),
     }
 }
 
-fn of_change(key: &str, what: &ChangeKind) -> String {
+fn describe_change(key: &str, what: &ChangeKind) -> String {
     let text = |value: &chinwag_base::Value| value.as_text().unwrap_or("?").to_owned();
     let list = |values: &[chinwag_base::Value]| values.iter().map(text).collect::<Vec<_>>().join(", ");
     match what {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The measurements of one or more runs.
 #[derive(Debug, Clone, Default)]
-pub struct Figures {
+pub struct Metrics {
     /// From a crash to the first suspicion, in milliseconds.
     pub first_suspect_ms: Vec<u64>,
     /// From a crash to the first verdict.
@@ -34,7 +34,7 @@ pub struct Figures {
 
 /// Median, 99th percentile and maximum of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Spread {
+pub struct Percentiles {
     /// Number of values.
     pub count: usize,
     /// Median.
@@ -45,21 +45,21 @@ pub struct Spread {
     pub max: u64,
 }
 
-impl Spread {
+impl Percentiles {
     /// The spread of some values; `None` if there are none.
-    pub fn of(values: &[u64]) -> Option<Spread> {
+    pub fn of(values: &[u64]) -> Option<Percentiles> {
         let mut sorted = values.to_vec();
         sorted.sort_unstable();
         let at = |share: f64| {
             sorted.get(((sorted.len() as f64 * share).ceil() as usize).saturating_sub(1)).copied()
         };
-        Some(Spread { count: sorted.len(), median: at(0.5)?, p99: at(0.99)?, max: *sorted.last()? })
+        Some(Percentiles { count: sorted.len(), median: at(0.5)?, p99: at(0.99)?, max: *sorted.last()? })
     }
 }
 
-impl Figures {
+impl Metrics {
     /// Adds the measurements of another run.
-    pub fn add(&mut self, other: &Figures) {
+    pub fn add(&mut self, other: &Metrics) {
         self.first_suspect_ms.extend(&other.first_suspect_ms);
         self.first_down_ms.extend(&other.first_down_ms);
         self.all_down_ms.extend(&other.all_down_ms);
@@ -87,7 +87,7 @@ impl Figures {
 
 /// The dissemination of one write.
 #[derive(Debug)]
-struct Way {
+struct Propagation {
     began: Moment,
     last: Moment,
     hosts: usize,
@@ -97,7 +97,7 @@ struct Way {
 #[derive(Debug, Default)]
 pub struct Recorder {
     running: BTreeSet<Host>,
-    ways: BTreeMap<(Key, Value), Way>,
+    propagations: BTreeMap<(Key, Value), Propagation>,
 }
 
 impl Recorder {
@@ -119,8 +119,8 @@ impl Recorder {
         let (ChangeKind::Set { value, .. } | ChangeKind::Added { element: value }) = what else { return };
         let name = (key.clone(), value.clone());
         if local {
-            self.ways.insert(name, Way { began: at, last: at, hosts: 1 });
-        } else if let Some(way) = self.ways.get_mut(&name) {
+            self.propagations.insert(name, Propagation { began: at, last: at, hosts: 1 });
+        } else if let Some(way) = self.propagations.get_mut(&name) {
             (way.last, way.hosts) = (at, way.hosts + 1);
         }
     }
@@ -128,12 +128,12 @@ impl Recorder {
     /// For each write that reached every host running at the end: the time it took, in milliseconds.
     fn spread_ms(&self) -> Vec<u64> {
         let running = self.running.len();
-        let whole = self.ways.values().filter(|way| way.hosts >= running && running > 1);
+        let whole = self.propagations.values().filter(|way| way.hosts >= running && running > 1);
         whole.map(|way| millis(way.last.since(way.began))).collect()
     }
 }
 
-impl Figures {
+impl Metrics {
     /// All measurements of one run, from the recorder and the checkers.
     pub(crate) fn of_run(
         recorder: &Recorder,
@@ -141,24 +141,24 @@ impl Figures {
         traffic: &Traffic,
         hosts: u32,
         lasted: Duration,
-    ) -> Figures {
-        let mut figures = Figures { spread_ms: recorder.spread_ms(), ..Figures::default() };
+    ) -> Metrics {
+        let mut metrics = Metrics { spread_ms: recorder.spread_ms(), ..Metrics::default() };
         for detection in checkers.get::<CrashKnown>().map(CrashKnown::detections).unwrap_or_default() {
-            figures.first_suspect_ms.extend(detection.first_suspect.map(millis));
-            figures.first_down_ms.extend(detection.first_down.map(millis));
-            figures.all_down_ms.extend(detection.all_down.map(millis));
+            metrics.first_suspect_ms.extend(detection.first_suspect.map(millis));
+            metrics.first_down_ms.extend(detection.first_down.map(millis));
+            metrics.all_down_ms.extend(detection.all_down.map(millis));
         }
         if let Some(convergence) = checkers.get::<Convergence>() {
-            figures.meshed_ms.extend(convergence.meshed_ms());
-            figures.converged_ms.extend(convergence.converged_ms());
+            metrics.meshed_ms.extend(convergence.meshed_ms());
+            metrics.converged_ms.extend(convergence.converged_ms());
         }
         if let Some(deaths) = checkers.get::<FalseDeath>() {
-            figures.false_deaths = deaths.excused() + deaths.unexcused();
-            figures.false_suspicions = deaths.false_suspicions();
+            metrics.false_deaths = deaths.exempted() + deaths.unexplained();
+            metrics.false_suspicions = deaths.false_suspicions();
         }
         let host_seconds = f64::from(hosts) * lasted.as_secs_f64();
-        figures.bytes_per_host_second.push((traffic.bytes as f64 / host_seconds.max(0.001)) as u64);
-        figures
+        metrics.bytes_per_host_second.push((traffic.bytes as f64 / host_seconds.max(0.001)) as u64);
+        metrics
     }
 }
 
@@ -171,10 +171,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spread_is_of_the_values_themselves() {
-        assert_eq!(Spread::of(&[]), None);
-        assert_eq!(Spread::of(&[7]), Some(Spread { count: 1, median: 7, p99: 7, max: 7 }));
+    fn percentiles_are_taken_from_the_values() {
+        assert_eq!(Percentiles::of(&[]), None);
+        assert_eq!(Percentiles::of(&[7]), Some(Percentiles { count: 1, median: 7, p99: 7, max: 7 }));
         let values: Vec<u64> = (1..=200).rev().collect();
-        assert_eq!(Spread::of(&values), Some(Spread { count: 200, median: 100, p99: 198, max: 200 }));
+        assert_eq!(
+            Percentiles::of(&values),
+            Some(Percentiles { count: 200, median: 100, p99: 198, max: 200 })
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The result of one seed.
-pub(crate) struct Seed {
+pub(crate) struct SeedResult {
     pub(crate) outcome: Outcome,
     pub(crate) took: Duration,
     /// Whether a second run gave a different hash.
@@ -17,7 +17,7 @@ pub(crate) struct Seed {
 }
 
 /// Runs the seeds and prints a summary. Returns whether all passed.
-pub(crate) fn go(args: &Args, seeds: u64) -> Result<bool, String> {
+pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
     if seeds == 0 {
         return Err("no seeds: at least one is wanted".to_owned());
     }
@@ -37,9 +37,11 @@ pub(crate) fn go(args: &Args, seeds: u64) -> Result<bool, String> {
                     if seed >= end {
                         return;
                     }
-                    let done = one(args, seed);
+                    let done = run_seed(args, seed);
                     if !done.outcome.failed.is_empty() {
-                        bar.suspend(|| report::say(&report::of_failed(&done.outcome, &args.replay(seed))));
+                        bar.suspend(|| {
+                            report::print_stderr(&report::describe_failure(&done.outcome, &args.replay(seed)))
+                        });
                         stop.store(args.shrink, Ordering::Relaxed);
                     }
                     all.lock().expect("not poisoned, because nothing panics while it is held").push(done);
@@ -56,17 +58,17 @@ pub(crate) fn go(args: &Args, seeds: u64) -> Result<bool, String> {
     if args.shrink
         && let Some(worst) = all.iter().find(|seed| !seed.outcome.failed.is_empty())
     {
-        crate::failed(args, &swarm::draw(worst.outcome.seed, &args.wishes()), &worst.outcome)?;
+        crate::report_failure(args, &swarm::draw(worst.outcome.seed, &args.overrides()), &worst.outcome)?;
     }
     Ok(summary.passed())
 }
 
-fn one(args: &Args, seed: u64) -> Seed {
-    let plan = swarm::draw(seed, &args.wishes());
+fn run_seed(args: &Args, seed: u64) -> SeedResult {
+    let plan = swarm::draw(seed, &args.overrides());
     let began = Instant::now();
     let outcome = run::run(&plan);
     let took = began.elapsed();
     let again = args.twice_every > 0 && seed.is_multiple_of(args.twice_every);
     let differs = again.then(|| run::run(&plan).trace_hash != outcome.trace_hash);
-    Seed { outcome, took, differs }
+    SeedResult { outcome, took, differs }
 }

@@ -1,0 +1,300 @@
+//! All replica states that occur in a model, each stored once with a way to recreate it.
+//!
+//! As in [`deltas::cache`](crate::deltas::library). A replica's number stands for its observable state and future
+//! behaviour, and for those of the replica that would be recovered from its disk if the process restarted now. The two
+//! are compared in each state, so a process may end at any moment, independent of the bound on restarts: only the
+//! effects of a *new generation* and of returned floors need a real restart.
+
+use super::process::{ContextId, Disk, Fingerprint, Process, SentMessages, SliceId, Step, parts};
+use super::rules::Rules;
+use super::writes::{Write, WriteId, dots};
+use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId};
+use chinwag_crdt::{Dot, Entry, Part, Read, Replica, Run};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The number of a replica's state.
+pub type SnapshotId = usize;
+
+/// A replica's state, with the values needed by the properties.
+#[derive(Debug)]
+pub struct Snapshot {
+    start: Arc<Disk>,
+    script: Vec<Step>,
+    pub(crate) process: Process,
+    pub(crate) cells: Vec<(Key, Vec<Part>)>,
+    /// Whether recovery from its disk gives the same replica.
+    pub is_on_disk: bool,
+}
+
+impl Snapshot {
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.process.replica
+    }
+}
+
+/// The visible content of a replica compared with the definition, given all writes made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verdict {
+    /// Its clock covers all writes.
+    pub covers_all: bool,
+    /// It lacks a value that it covers and that no write has replaced or removed.
+    pub hides_live: bool,
+    /// It shows a value that a covered write has replaced or removed.
+    pub shows_dead: bool,
+    /// It shows exactly the live values, and its counters are exact.
+    pub is_exact: bool,
+    /// It equals a new replica that has read all entries.
+    pub equals_replay: bool,
+}
+
+/// What replicas compare once their clocks are equal.
+#[derive(Debug, PartialEq)]
+struct ComparedState {
+    clock: Digest,
+    digest: Digest,
+    doomed: usize,
+    reads: BTreeMap<Key, Read>,
+}
+
+impl ComparedState {
+    fn of(replica: &Replica) -> Self {
+        let read = |key: Key| Some((key.clone(), replica.get(&key)?));
+        ComparedState {
+            clock: replica.clock_digest(),
+            digest: replica.digest(),
+            doomed: replica.pending_removals(),
+            reads: replica.keys().filter_map(read).collect(),
+        }
+    }
+}
+
+type StateKey = (ReplicaId, Fingerprint, Fingerprint, bool, bool, bool, usize);
+
+/// A replica after a step, and the write made by the step.
+type After = (SnapshotId, Option<WriteId>);
+
+#[derive(Debug, Default)]
+struct Tables {
+    sent: SentMessages,
+    snapshots: Vec<Arc<Snapshot>>,
+    numbers: HashMap<StateKey, SnapshotId>,
+    steps: HashMap<(SnapshotId, Step), Option<After>>,
+    verdicts: HashMap<(SnapshotId, BTreeSet<WriteId>), Verdict>,
+    by_entries: HashMap<BTreeSet<WriteId>, Arc<ComparedState>>,
+}
+
+/// The replicas of one model.
+#[derive(Debug)]
+pub struct StateCache<R> {
+    rules: R,
+    pub(crate) keys: Vec<Key>,
+    tables: Mutex<Tables>,
+}
+
+impl<R: Rules> StateCache<R> {
+    pub(crate) fn new(rules: R, keys: &[&str]) -> Self {
+        let keys = keys.iter().map(|key| key.parse().expect("a key, because it is a short word")).collect();
+        StateCache { rules, keys, tables: Mutex::default() }
+    }
+
+    fn tables(&self) -> MutexGuard<'_, Tables> {
+        self.tables.lock().expect("a lock that is not poisoned, because a panic ends the check")
+    }
+
+    /// The number of replica `at` in its initial state.
+    pub(crate) fn initial(&self, at: usize) -> SnapshotId {
+        let start = Arc::new(Disk::default());
+        let process = Process::new(replica_id(at, 1), Disk::default());
+        intern(&mut self.tables(), start, Vec::new(), process)
+    }
+
+    pub(crate) fn snapshot(&self, id: SnapshotId) -> Arc<Snapshot> {
+        self.tables().snapshots[id].clone()
+    }
+
+    pub(crate) fn covers(&self, snapshot: &Snapshot, write: WriteId) -> bool {
+        snapshot.replica().clock().covers(self.tables().sent.writes.get(write).entry.dot)
+    }
+
+    pub(crate) fn promise(&self, from: &Snapshot) -> ContextId {
+        self.tables().sent.contexts.id(self.rules.transfer_context(from.replica()))
+    }
+
+    /// The next slice for a session; `None` if that sender may not send any.
+    pub(crate) fn slice(&self, from: &Snapshot, to: &Snapshot, bytes: usize) -> Option<SliceId> {
+        let session = to.replica().session().filter(|_| !to.process.has_all_slices)?;
+        self.rules.may_send_slices(from.replica(), &session.clock).then(|| {
+            let slice = from.replica().slice_after(session.done.as_ref(), bytes);
+            self.tables().sent.slices.id(slice)
+        })
+    }
+
+    /// The replicas whose floors without a run are dropped now.
+    pub(crate) fn droppable_floors(
+        &self,
+        snapshot: &Snapshot,
+        running: &[Arc<Snapshot>],
+        made: &BTreeSet<WriteId>,
+    ) -> BTreeSet<ReplicaId> {
+        let tables = self.tables();
+        let knows_all = |replica: ReplicaId| {
+            let dots = made.iter().map(|id| tables.sent.writes.get(*id).entry.dot);
+            dots.filter(|dot| dot.replica == replica).all(|dot| snapshot.replica().clock().covers(dot))
+        };
+        let starts_new_run = |replica: ReplicaId, key: &Key, floor: Run| {
+            let owner = running.iter().find(|other| other.replica().me() == replica);
+            let cell = owner.and_then(|owner| owner.cells.iter().find(|(other, _)| other == key));
+            let is_own_run = |part: &Part| match part {
+                Part::Share { replica: whose, run: Some(run), .. } => {
+                    *whose == replica && run.start <= floor.last
+                }
+                _ => false,
+            };
+            !cell.is_some_and(|(_, parts)| parts.iter().any(is_own_run))
+        };
+        let (mut droppable_floors, mut stay) = (BTreeSet::new(), BTreeSet::new());
+        for (key, parts) in &snapshot.cells {
+            for part in parts {
+                let Part::Share { replica, run: None, floor: Some(floor) } = *part else { continue };
+                let is_droppable =
+                    self.rules.drops_floors(knows_all(replica), starts_new_run(replica, key, floor));
+                if is_droppable {
+                    droppable_floors.insert(replica)
+                } else {
+                    stay.insert(replica)
+                };
+            }
+        }
+        droppable_floors.difference(&stay).copied().collect()
+    }
+
+    /// Describes a write.
+    pub(crate) fn describe(&self, write: WriteId) -> String {
+        let tables = self.tables();
+        let Write { op, entry, .. } = tables.sent.writes.get(write);
+        let at = entry.dot.replica.node.as_bytes()[0] - 1;
+        format!("{op:?} of `{}` by replica {at} (its write {})", entry.key, entry.dot.counter)
+    }
+
+    /// Describes a promise or a slice.
+    pub(crate) fn describe_message(&self, step: &Step) -> String {
+        let tables = self.tables();
+        match step {
+            Step::Promise(id) => format!("{:?}", tables.sent.contexts.get(*id)),
+            Step::Join(id) => format!("{:?}", tables.sent.slices.get(*id)),
+            other => format!("{other:?}"),
+        }
+    }
+
+    /// The replica after a step, and the write made by it; `None` if the step is impossible.
+    pub(crate) fn step(&self, before: SnapshotId, step: &Step) -> Option<After> {
+        let mut tables = self.tables();
+        if let Some(known) = tables.steps.get(&(before, step.clone())) {
+            return *known;
+        }
+        let snapshot = tables.snapshots[before].clone();
+        let after = self.execute(&mut tables, &snapshot, step);
+        tables.steps.insert((before, step.clone()), after);
+        after
+    }
+
+    fn execute(&self, tables: &mut Tables, snapshot: &Snapshot, step: &Step) -> Option<After> {
+        let me = snapshot.replica().me();
+        if *step == Step::Restart {
+            let generation = Generation::new(me.generation.get() + 1);
+            let disk = snapshot.process.disk.clone();
+            let process = Process::new(ReplicaId { generation, ..me }, disk.clone());
+            return Some((intern(tables, Arc::new(disk), Vec::new(), process), None));
+        }
+        let mut process = Process::new(me, Disk::clone(&snapshot.start));
+        let mut script = snapshot.script.clone();
+        script.push(step.clone());
+        for step in &script {
+            process.step(&self.rules, &tables.sent, &self.keys, step)?;
+        }
+        let write = self.write(tables, snapshot, &process, step);
+        Some((intern(tables, snapshot.start.clone(), script, process), write))
+    }
+
+    /// The write made by a step from one replica state to another.
+    fn write(&self, tables: &mut Tables, before: &Snapshot, after: &Process, step: &Step) -> Option<WriteId> {
+        let Step::Local { op, key, .. } = step else { return None };
+        let me = after.replica.me();
+        let entry = after.replica.entry(Dot::new(me, after.replica.clock().last(me)))?.clone();
+        let cell = before.cells.iter().find(|(other, _)| *other == self.keys[*key]);
+        let shown = |kind| dots(kind, cell.map_or(&[][..], |(_, parts)| parts));
+        let overwrites = op.replaces().map(shown).unwrap_or_default();
+        Some(tables.sent.writes.id(Write { entry, op: *op, overwrites }))
+    }
+
+    /// Compares a replica's visible content with the definition, given these writes.
+    pub(crate) fn compare_with_spec(&self, id: SnapshotId, made: &BTreeSet<WriteId>) -> Verdict {
+        let mut tables = self.tables();
+        if let Some(known) = tables.verdicts.get(&(id, made.clone())) {
+            return *known;
+        }
+        let snapshot = tables.snapshots[id].clone();
+        let writes = &tables.sent.writes;
+        let clock = snapshot.replica().clock();
+        let covered: BTreeSet<WriteId> =
+            made.iter().copied().filter(|id| clock.covers(writes.get(*id).entry.dot)).collect();
+        let (live, shown) = (writes.live(made), writes.shown(made, &snapshot.cells));
+        let is_exact = self.keys.iter().all(|key| {
+            let total = match snapshot.replica().get(key) {
+                Some(Read::Counter(total)) => total,
+                Some(Read::Conflict(reads)) => reads.iter().find_map(total_of).unwrap_or(0),
+                _ => 0,
+            };
+            total == writes.sum(&live, key)
+        });
+        let mut verdict = Verdict {
+            covers_all: covered == *made,
+            hides_live: covered.iter().any(|id| live.contains(id) && !shown.contains(id)),
+            shows_dead: shown.iter().any(|id| writes.is_overwritten(*id, &covered)),
+            is_exact: is_exact && shown == live,
+            equals_replay: true,
+        };
+        if verdict.covers_all {
+            let Tables { sent, by_entries, .. } = &mut *tables;
+            let expected = by_entries.entry(made.clone()).or_insert_with(|| {
+                let mut replica = Replica::new(replica_id(8, 1));
+                for id in made {
+                    replica.recover(Entry::clone(&sent.writes.get(*id).entry));
+                }
+                Arc::new(ComparedState::of(&replica))
+            });
+            verdict.equals_replay = **expected == ComparedState::of(snapshot.replica());
+        }
+        tables.verdicts.insert((id, made.clone()), verdict);
+        verdict
+    }
+}
+
+fn total_of(read: &Read) -> Option<i128> {
+    match read {
+        Read::Counter(total) => Some(*total),
+        _ => None,
+    }
+}
+
+fn intern(tables: &mut Tables, start: Arc<Disk>, script: Vec<Step>, process: Process) -> SnapshotId {
+    let me = process.replica.me();
+    let (running, recovered) = (Fingerprint::of(&process.replica), Fingerprint::of(&process.disk.start(me)));
+    let is_on_disk = running == recovered
+        || process.has_dropped
+            && running.clone().without_lone_floors() == recovered.clone().without_lone_floors();
+    let changed = process.replica.changed_cells();
+    let number =
+        (me, running, recovered, process.has_all_slices, process.has_refused, process.has_dropped, changed);
+    let Tables { snapshots, numbers, .. } = tables;
+    *numbers.entry(number).or_insert_with(|| {
+        let cells = parts(&process.replica);
+        snapshots.push(Arc::new(Snapshot { start, script, process, cells, is_on_disk }));
+        snapshots.len() - 1
+    })
+}
+
+fn replica_id(at: usize, generation: u64) -> ReplicaId {
+    ReplicaId { node: NodeId::from_bytes([at as u8 + 1; 32]), generation: Generation::new(generation) }
+}

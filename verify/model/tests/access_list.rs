@@ -1,0 +1,42 @@
+//! The rule for evictions holds for every set of notices, and every mutant is detected.
+
+use chinwag_model::access_list::*;
+
+fn counterexample(rule: Rule, property: &str) -> String {
+    let (broken, set) = check(rule, 4).expect_err("a mutant breaks a property");
+    assert_eq!(broken, property, "{set:?}");
+    format!("{rule:?}: `{broken}` breaks with {} notices: {set:?}", set.len())
+}
+
+#[test]
+fn the_eviction_rule_holds_for_all_sets_of_six_changes() {
+    let sets =
+        check(Rule::Correct, 5).unwrap_or_else(|(property, set)| panic!("`{property}` breaks: {set:?}"));
+    println!("notices: {sets} sets");
+    assert!(sets > 1_000_000);
+}
+
+#[test]
+fn admins_of_equal_rank_do_not_evict_each_other() {
+    println!("{}", counterexample(Rule::EqualsEvict, RANK_IS_RESPECTED));
+}
+
+#[test]
+fn an_evicted_admin_admits_no_member() {
+    println!("{}", counterexample(Rule::EvictedAdminsAdmit, ADMITTED_BY_AN_ADMIN));
+}
+
+#[test]
+fn an_eviction_makes_no_entry_invalid() {
+    println!("{}", counterexample(Rule::RightsEnd, RIGHTS_GROW));
+}
+
+#[test]
+fn an_admin_cannot_evict_a_higher_admin() {
+    println!("{}", counterexample(Rule::AnyoneEvicts, RANK_IS_RESPECTED));
+}
+
+#[test]
+fn a_second_grant_does_not_readmit_an_evicted_node() {
+    println!("{}", counterexample(Rule::GrantsReturn, EVICTION_IS_FINAL));
+}

@@ -1,0 +1,98 @@
+//! The events of a run.
+
+use crate::observation::Host;
+use chinwag_base::Lane;
+use chinwag_crdt::{Checkpoint, Row};
+use chinwag_dht::{Change, Id, LoadId};
+use chinwag_gossip::BatchId;
+use chinwag_membership::{DialFailure, DisconnectCause};
+
+/// The number of a process life, over all hosts of a run.
+pub(crate) type ProcessId = u32;
+/// The number of a connection.
+pub(crate) type ConnectionId = u32;
+
+/// A scheduled event.
+#[derive(Debug)]
+pub(crate) enum SimEvent {
+    /// Executes the step of the plan with this number.
+    Step(usize),
+    /// The founder evicts a hostile member that still runs.
+    Evict(Host),
+    /// Ends all faults.
+    Heal,
+    /// Checks the hosts.
+    CheckProgress,
+    /// Starts a process and gives it a seed address.
+    Join(Host),
+    /// A process has read its keys.
+    Recover(Host, ProcessId),
+    /// A node's deadline is due.
+    Tick(Host, ProcessId),
+    /// Passes the wall-clock time to a node.
+    Wall(Host, ProcessId),
+    /// A frame arrives at the end `to` of a connection.
+    Frame { connection: ConnectionId, to: u8, lane: Lane, bytes: Vec<u8> },
+    /// Retransmits a lost packet of a stream.
+    Retry { connection: ConnectionId, from: u8, stream: u8 },
+    /// A link has transmitted its accepted frames.
+    LinkFree { connection: ConnectionId, from: u8 },
+    /// A dial reaches the other host.
+    Dialled { from: Host, to: Host, dial: u64, attempt: u8 },
+    /// Both ends have accepted each other's grants.
+    Admitted { from: Host, to: Host, dial: u64, processes: (ProcessId, ProcessId) },
+    /// A dial failed.
+    DialFailed { host: Host, process: ProcessId, peer: Host, dial: u64, why: DialFailure },
+    /// A connection ended; informs the end `to`.
+    Lost { connection: ConnectionId, to: u8, reason: DisconnectCause },
+    /// Checks a connection that may have been idle for too long.
+    Idle { connection: ConnectionId },
+    /// A log batch was written.
+    LogWritten { host: Host, process: ProcessId, batch: BatchId, first: u64, rows: Vec<Row> },
+    /// A checkpoint was written or refused.
+    CheckpointWritten { host: Host, process: ProcessId, checkpoint: Box<Checkpoint>, cut: u64 },
+    /// A record batch was written.
+    RecordsWritten { host: Host, process: ProcessId, batch: chinwag_dht::BatchId, changes: Vec<(Id, Change)> },
+    /// A blob was read.
+    Loaded { host: Host, process: ProcessId, load: LoadId, id: Id },
+    /// A snapshot of the members was written.
+    MembersStored { host: Host, process: ProcessId, serial: u64 },
+    /// A process that is leaving ends.
+    Exit(Host, ProcessId),
+    /// A process ends because of a fatal error.
+    FatalError(Host, ProcessId),
+    /// A process restarts its node above this generation, which its peers remember.
+    Outdated(Host, ProcessId, chinwag_base::Generation),
+}
+
+impl SimEvent {
+    /// A number per kind of event.
+    pub(crate) fn tag(&self) -> u8 {
+        match self {
+            SimEvent::Step(_) => 0,
+            SimEvent::Heal => 1,
+            SimEvent::CheckProgress => 2,
+            SimEvent::Join(_) => 3,
+            SimEvent::Tick(..) => 4,
+            SimEvent::Wall(..) => 5,
+            SimEvent::Frame { .. } => 6,
+            SimEvent::Retry { .. } => 7,
+            SimEvent::LinkFree { .. } => 8,
+            SimEvent::Dialled { .. } => 9,
+            SimEvent::Admitted { .. } => 10,
+            SimEvent::DialFailed { .. } => 11,
+            SimEvent::Lost { .. } => 12,
+            SimEvent::Idle { .. } => 13,
+            SimEvent::LogWritten { .. } => 14,
+            SimEvent::CheckpointWritten { .. } => 17,
+            SimEvent::RecordsWritten { .. } => 15,
+            SimEvent::Loaded { .. } => 16,
+            SimEvent::MembersStored { .. } => 40,
+            SimEvent::Exit(..) => 17,
+            SimEvent::FatalError(..) => 18,
+            SimEvent::Outdated(..) => 41,
+            SimEvent::Evict(_) => 19,
+            SimEvent::Recover(..) => 20,
+        }
+    }
+}
