@@ -266,7 +266,7 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, host: usize, (from, lane, bytes): Self::Event) {
+    fn on_event(&mut self, host: usize, (from, lane, bytes): Self::Event) {
         if self.links.contains(&(from, self.hosts.id(host))) {
             self.handle(host, Input::Frame { from, lane, bytes });
         }

@@ -276,7 +276,7 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, host: usize, event: WorldEvent) {
+    fn on_event(&mut self, host: usize, event: WorldEvent) {
         let disk = &mut self.disks[host];
         match event {
             WorldEvent::Arrives(from, message) => self.handle(host, Input::Message { from, message }),

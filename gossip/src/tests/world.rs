@@ -543,7 +543,7 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, node: usize, event: SimEvent) {
+    fn on_event(&mut self, node: usize, event: SimEvent) {
         let why = || "no space left on device".to_owned();
         match event {
             SimEvent::Arrive { from, connection, message } => {

@@ -509,7 +509,7 @@ impl World for Network {
         }
     }
 
-    fn happen(&mut self, to: usize, arrival: Arrival) {
+    fn on_event(&mut self, to: usize, arrival: Arrival) {
         match arrival {
             Arrival::Frame { from, connection, message } => {
                 if self.ends.get(&(to, from)) == Some(&connection) {

@@ -1,7 +1,7 @@
-//! The rule for evictions ([`chinwag_base::auth::access_list`]), for every small set of notices.
+//! The rule for evictions ([`chinwag_base::auth::access_list`]), for every small set of changes.
 //!
-//! Members hold a set of signed notices that only grows, and receive them in any order. [`check`] visits every set with the
-//! founder's grant and a number of other notices. The daemon's own [`Evicted`] reads them.
+//! Members hold a set of signed changes that only grows, and receive them in any order. [`check`] visits every set with the
+//! founder's grant and a number of other changes. The daemon's own [`Evicted`] reads them.
 
 use chinwag_base::auth::access_list::Evicted;
 
@@ -10,18 +10,18 @@ pub const NODES: usize = 5;
 const ROOT: usize = 0;
 const FOUNDER: usize = 1;
 
-/// What a notice says of its subject.
+/// The effect of a change on its subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
     /// It is a member.
     Member,
     /// It is an admin.
     Admin,
-    /// It is out for good.
+    /// It is evicted permanently.
     Evict,
 }
 
-/// A signed notice.
+/// A signed change of the access list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessChange {
     /// The signer.
@@ -39,7 +39,7 @@ pub enum Rule {
     Correct,
     /// An admin evicts admins of its own rank.
     EqualsEvict,
-    /// An admin evicts those above it.
+    /// An admin evicts admins of a higher rank.
     AnyoneEvicts,
     /// The grants of an evicted admin still admit.
     EvictedAdminsAdmit,
@@ -49,10 +49,10 @@ pub enum Rule {
     GrantsReturn,
 }
 
-/// What a set of notices means.
+/// The permissions that result from a set of changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Permissions {
-    /// The rank of each admin whose notices count.
+    /// The rank of each admin whose changes count.
     pub rank: [Option<usize>; NODES],
     /// Whether each node may connect.
     pub is_admitted: [bool; NODES],
@@ -62,7 +62,7 @@ pub struct Permissions {
     pub may_write: [bool; NODES],
 }
 
-/// A grant with all that are behind it: the admins from the root down, and its subject.
+/// A grant's chain of signers: the admins from the root down, and its subject.
 type Chain = (Vec<usize>, usize);
 
 fn collect_chains(changes: &[AccessChange], admins: &[usize], found: &mut Vec<Chain>) {
@@ -81,7 +81,7 @@ fn collect_chains(changes: &[AccessChange], admins: &[usize], found: &mut Vec<Ch
     }
 }
 
-/// Reads the notices.
+/// Computes the permissions from a set of changes.
 pub fn evaluate(changes: &[AccessChange], rule: Rule) -> Permissions {
     let mut grants: Vec<Chain> = Vec::new();
     collect_chains(changes, &[], &mut grants);
@@ -124,7 +124,7 @@ pub fn evaluate(changes: &[AccessChange], rule: Rule) -> Permissions {
     permissions
 }
 
-/// Every notice that a node of the model could sign.
+/// Every change that a node of the model could sign.
 pub fn all_changes() -> Vec<AccessChange> {
     let signed = |signer: usize| {
         (1..NODES).filter(move |subject| *subject != signer).map(move |subject| (signer, subject))
@@ -134,7 +134,7 @@ pub fn all_changes() -> Vec<AccessChange> {
     pairs.flat_map(|(signer, subject)| kind.map(|kind| AccessChange { signer, subject, kind })).collect()
 }
 
-/// Checks the founder's notice with every set of up to `more` others. Returns the number of sets, or the first set that breaks
+/// Checks the founder's grant with every set of up to `more` others. Returns the number of sets, or the first set that breaks
 /// a property, and the property.
 pub fn check(rule: Rule, more: usize) -> Result<u64, (&'static str, Vec<AccessChange>)> {
     let all = all_changes();
@@ -164,14 +164,14 @@ fn extend(
     Ok(())
 }
 
-/// An admin can't touch those that stand at its rank or above.
-pub const RANK_IS_RESPECTED: &str = "no word from below counts";
-/// A further notice never makes an accepted entry invalid.
+/// An admin can't affect admins of its own or a higher rank.
+pub const RANK_IS_RESPECTED: &str = "changes by lower ranks have no effect";
+/// A further change never makes an accepted entry invalid.
 pub const RIGHTS_GROW: &str = "rights to write only grow";
-/// Only a word from above the evictor brings an evicted node back.
-pub const EVICTION_IS_FINAL: &str = "the evicted stay out";
-/// Every member was admitted by the root or by an admin that is in.
-pub const ADMITTED_BY_AN_ADMIN: &str = "members have an admin who is in";
+/// Only an admin above the evictor can readmit an evicted node.
+pub const EVICTION_IS_FINAL: &str = "evictions are final";
+/// Every member was admitted by the root or by an admin that is still admitted.
+pub const ADMITTED_BY_AN_ADMIN: &str = "every member has an admitted admin";
 
 fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str> {
     let now = evaluate(set, rule);

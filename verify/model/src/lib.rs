@@ -5,8 +5,8 @@
 //!
 //! - [`rumours`]: accepting and refuting rumours about members ([`chinwag_membership::rumour`]).
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
-//! - [`cells`]: merging whole cells between entries, in sessions that may be interrupted.
-//! - [`access_list`]: evicting members by signed notices ([`chinwag_base::auth::access_list`]).
+//! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
+//! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //!
 //! `cargo test -p chinwag-model -- --nocapture` takes a minute and prints the number of states; `-- --ignored
 //! --nocapture` tries longer runs, for four more minutes.

@@ -13,7 +13,7 @@ pub enum Signer {
     Forger,
 }
 
-/// Which records about the subject are accepted.
+/// Verifies records about the subject with the daemon's code, and caches the results.
 #[derive(Debug, Clone)]
 pub struct SignatureOracle {
     overlay: OverlayId,

@@ -1,18 +1,18 @@
-//! The rule for evictions holds for every set of notices, and every mutant is detected.
+//! The rule for evictions holds for every set of changes, and every mutant is detected.
 
 use chinwag_model::access_list::*;
 
 fn counterexample(rule: Rule, property: &str) -> String {
     let (broken, set) = check(rule, 4).expect_err("a mutant breaks a property");
     assert_eq!(broken, property, "{set:?}");
-    format!("{rule:?}: `{broken}` breaks with {} notices: {set:?}", set.len())
+    format!("{rule:?}: `{broken}` breaks with {} changes: {set:?}", set.len())
 }
 
 #[test]
 fn the_eviction_rule_holds_for_all_sets_of_six_changes() {
     let sets =
         check(Rule::Correct, 5).unwrap_or_else(|(property, set)| panic!("`{property}` breaks: {set:?}"));
-    println!("notices: {sets} sets");
+    println!("changes: {sets} sets");
     assert!(sets > 1_000_000);
 }
 

@@ -1,4 +1,4 @@
-//! Whole cells have the same effect as entries in every order, and every mutant is detected.
+//! A state transfer has the same effect as entries in every order, and every mutant is detected.
 
 use chinwag_crdt::Kind;
 use chinwag_model::cells::mutants::*;

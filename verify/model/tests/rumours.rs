@@ -5,9 +5,9 @@ use chinwag_model::rumours::mutants::*;
 use chinwag_model::rumours::rules::{Correct, Rules};
 use chinwag_model::rumours::*;
 
-/// One process life, with accusations of successive incarnations.
+/// One generation, with accusations of successive incarnations.
 const ONE_GENERATION: Bounds = Bounds { changes: 1, accusations: 2, restarts: 0 };
-/// Two process lives.
+/// Two generations.
 const TWO_GENERATIONS: Bounds = Bounds { changes: 1, accusations: 1, restarts: 1 };
 /// Both combined.
 const TWO_LONGER_GENERATIONS: Bounds = Bounds { accusations: 2, ..TWO_GENERATIONS };
@@ -18,18 +18,18 @@ fn counterexample(rules: impl Rules, property: &'static str) -> String {
 
 #[test]
 fn the_update_rules_hold_within_one_generation() {
-    println!("rumours of one life: {}", explore(Overlay::new(Correct, ONE_GENERATION), 10_000));
+    println!("one generation: {}", explore(Overlay::new(Correct, ONE_GENERATION), 10_000));
 }
 
 #[test]
 fn the_update_rules_hold_across_a_restart() {
-    println!("rumours of two lives: {}", explore(Overlay::new(Correct, TWO_GENERATIONS), 15_000));
+    println!("two generations: {}", explore(Overlay::new(Correct, TWO_GENERATIONS), 15_000));
 }
 
 #[test]
 fn the_update_rules_hold_across_a_restart_with_two_accusations() {
     println!(
-        "rumours of two longer lives: {}",
+        "two generations, two accusations: {}",
         explore(Overlay::new(Correct, TWO_LONGER_GENERATIONS), 100_000)
     );
 }

@@ -7,7 +7,7 @@ use crate::observation::Host;
 use chinwag_base::Generation;
 use chinwag_node::{Config, Input, Output, Recovered};
 
-/// A mutant that changes inputs or outputs.
+/// A hook that changes a node's inputs, outputs or initial state: a mutant, or a hostile member.
 pub trait Interceptor {
     /// Called before the node handles an input. Returns the input to use instead; `None` drops it.
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
@@ -33,7 +33,7 @@ pub trait Interceptor {
     }
 }
 
-/// Two saboteurs, one after the other.
+/// Two interceptors, one after the other.
 impl Interceptor for [Box<dyn Interceptor>; 2] {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         self.iter_mut().try_fold(input, |input, interceptor| interceptor.input(host, input))

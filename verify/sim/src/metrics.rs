@@ -22,7 +22,7 @@ pub struct Metrics {
     pub spread_ms: Vec<u64>,
     /// From healing until all members considered each other alive.
     pub meshed_ms: Vec<u64>,
-    /// From healing until all states were equal for good.
+    /// From healing until all states were equal permanently.
     pub converged_ms: Vec<u64>,
     /// Average bytes sent per host and second, including packet and encryption overhead.
     pub bytes_per_host_second: Vec<u64>,

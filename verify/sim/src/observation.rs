@@ -83,7 +83,7 @@ pub enum Fact {
     },
     /// Time passed in one step, while every machine slept or was off. The times of observations don't include it.
     TimeSkipped {
-        /// How long.
+        /// The skipped time.
         time: Duration,
     },
     /// A disk was damaged while no process ran on its host, or a hostile member that may write has removed writes.
@@ -111,7 +111,7 @@ pub enum Fact {
         /// The values that the commit saved.
         saved: Vec<LostWrite>,
     },
-    /// A node's roll has an eviction. Repeated at the end of the run.
+    /// A node's access list has an eviction. Repeated at the end of the run.
     Evicted {
         /// The node's host.
         host: Host,
@@ -146,7 +146,7 @@ pub enum Fact {
         /// The receiving host.
         to: Host,
     },
-    /// No further fault happens from here on: all cuts are mended, all pauses over, all disks have room, and every
+    /// No further fault happens from here on: all links are restored, all pauses over, all disks have space, and every
     /// process that is to run was started.
     Healed,
     /// Every running process considers exactly the running hosts alive, and has a working connection to each of them.
@@ -178,7 +178,7 @@ pub enum Fact {
         holders: usize,
         /// Number of members that the node has to count.
         members: usize,
-        /// Those of them whose disks have never stored the write.
+        /// The counted members whose disks have never stored the write.
         lacking: Vec<Host>,
     },
     /// A node reported that all members have its state.
@@ -338,18 +338,18 @@ pub enum Fact {
     Ended,
 }
 
-/// How a process ended.
+/// The cause of a process's end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
     /// kill -9: its host resets open connections and refuses new ones.
     Killed,
     /// Its host lost power and answers nothing.
     PowerCut,
-    /// It was shut down, and said goodbye.
+    /// It was shut down, and announced that to its peers.
     Clean,
 }
 
-/// How a disk was damaged.
+/// A kind of disk damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Damage {
@@ -361,7 +361,7 @@ pub enum Damage {
     Corrupt,
 }
 
-/// A write that may be lost for good.
+/// A write that may be lost permanently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LostWrite {
     /// Its key.

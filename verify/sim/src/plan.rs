@@ -19,7 +19,7 @@ pub struct Plan {
     /// Profile of the failure detector.
     #[serde(default)]
     pub profile: Profile,
-    /// Time in virtual milliseconds at which faults and clients end, and everything is mended.
+    /// Time in virtual milliseconds at which faults and clients end, and the run *heals*: links, disks and processes are restored.
     pub heal_ms: u64,
     /// Minimum time in virtual milliseconds that the run continues after that.
     #[serde(default)]
@@ -30,16 +30,16 @@ pub struct Plan {
     /// The disks.
     #[serde(default)]
     pub disk: DiskPlan,
-    /// How much history the replicas keep.
+    /// Log and transfer sizes of the replicas.
     #[serde(default)]
     pub state: StatePlan,
     /// Hosts that advertise a newer protocol as well.
     #[serde(default)]
     pub newer_protocol: Vec<Host>,
-    /// Hosts that aren't restarted when everything is mended.
+    /// Hosts that aren't restarted at healing.
     #[serde(default)]
     pub never_restarted: Vec<Host>,
-    /// Members with a changed program. They stop when everything is mended, and an admin evicts them. With an odd seed it
+    /// Members with a changed program. They stop at healing, and an admin evicts them. With an odd seed it
     /// also does so after two thirds of the faults, while they run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
@@ -51,20 +51,20 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// The parts of the life of laptops that aren't steps.
+/// Late joins, temporary grants and slow starts: the laptop behaviour that isn't a step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts whose first grant is a reader's. When everything is mended, they become members for good: a reader can't pass on
-    /// whole cells, so writes that only it holds might otherwise stay there.
+    /// Hosts whose first grant is a reader's. At healing, they become members permanently: a reader can't serve
+    /// a state transfer, so writes that only it holds might otherwise stay there.
     pub readers: Vec<Host>,
     /// A restarted process is a member at once, and has read its keys after up to this many milliseconds. With 0 it starts in
     /// one step.
     pub read_ms: u64,
-    /// Hosts whose first grant ends. When everything is mended, they become members for good, or with an odd seed are
+    /// Hosts whose first grant ends. At healing, they become members permanently, or with an odd seed are
     /// evicted.
     pub guests: Vec<Guest>,
-    /// Hosts that join with their first `start`, or when everything is mended.
+    /// Hosts that join with their first `start`, or at healing.
     pub newcomers: Vec<Newcomer>,
 }
 
@@ -116,7 +116,7 @@ pub struct Hostile {
     pub host: Host,
     /// Its role.
     pub role: HostileRole,
-    /// What it does.
+    /// Its attacks.
     pub attacks: Vec<Attack>,
 }
 
@@ -130,23 +130,23 @@ pub enum HostileRole {
     Member,
 }
 
-/// What a hostile member does.
+/// An attack by a hostile member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Attack {
-    /// Keeps entries to itself.
+    /// Withholds entries.
     Omit,
     /// Claims to hold entries that it lacks, also some that aren't written yet.
     Overclaim,
-    /// Leaves cells out when it sends the whole state.
+    /// Leaves cells out in a state transfer.
     Erase,
     /// Sends entries in the name of other members.
     Forge,
     /// Replaces and deletes the values of all keys, and removes writes before they are made.
     Write,
-    /// Invents process lives and authors.
+    /// Invents generations and authors.
     Invent,
-    /// Asks expensive questions in bursts.
+    /// Sends expensive requests in bursts.
     Flood,
 }
 
@@ -211,13 +211,13 @@ impl Default for DiskPlan {
     }
 }
 
-/// How much history each host keeps. With little history, a returning host needs whole cells.
+/// Log and transfer sizes of each host. With a short log, a returning host needs a state transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StatePlan {
     /// Maximum size of the entries in the log, in bytes.
     pub log_bytes: usize,
-    /// Size of a slice of whole cells, in bytes.
+    /// Size of a slice of a state transfer, in bytes.
     pub slice_bytes: usize,
     /// Log rows between two checkpoints.
     pub checkpoint_rows: u64,
@@ -277,14 +277,14 @@ pub enum Action {
     },
     /// Time passes in one step, while every machine sleeps or is off.
     Skip {
-        /// How long, in milliseconds.
+        /// The skipped time in milliseconds.
         ms: u64,
     },
     /// The founder gives a host the role of a member.
     Grant {
         /// The host.
         host: Host,
-        /// For how many milliseconds; `None` for good.
+        /// For how many milliseconds; `None` permanently.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         for_ms: Option<u64>,
     },
@@ -303,12 +303,12 @@ pub enum Action {
         /// The host.
         host: Host,
     },
-    /// The process says goodbye and ends. Its host stays a member.
+    /// The process shuts down cleanly. Its host stays a member.
     Stop {
         /// The host.
         host: Host,
     },
-    /// The host hands over what only it has, leaves the overlay for good, and its process ends.
+    /// The host hands off the data that only it has, leaves the overlay permanently, and its process ends.
     Leave {
         /// The host.
         host: Host,
@@ -436,7 +436,7 @@ pub enum WaitFor {
 }
 
 impl Plan {
-    /// Time from the start until everything is mended.
+    /// Time from the start until healing.
     pub fn heal(&self) -> Duration {
         Duration::from_millis(self.heal_ms)
     }
@@ -460,7 +460,7 @@ impl Plan {
     pub fn validation_error(&self) -> Option<String> {
         let share = |name: &str, share: f64| {
             (!(0.0..=0.95).contains(&share))
-                .then(|| format!("{name} is {share}; a share from 0 to 0.95 is wanted"))
+                .then(|| format!("{name} is {share}; expected a fraction from 0 to 0.95"))
         };
         if !(1..=HOSTS_MAX).contains(&self.hosts) {
             return Some(format!("{} hosts; from 1 to {HOSTS_MAX} can be simulated", self.hosts));

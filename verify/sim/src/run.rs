@@ -121,7 +121,7 @@ fn outcome(world: &World, checkers: &Checkers, recorder: &Recorder) -> Outcome {
 
 /// Time limits for a run of this plan.
 ///
-/// The base values are those that the protocols promise (`membership` and `gossip` give the reasons). The plan's
+/// The base values are those that the protocols guarantee (`membership` and `gossip` give the reasons). The plan's
 /// network adds to them: a stalled stream waits for its retry, and a slow link for its data.
 pub fn time_limits(plan: &Plan) -> TimeLimits {
     let network = &plan.network;
@@ -146,7 +146,7 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)
     });
-    // With truncated logs, a host takes whole cells slice by slice from a peer that may have to take them first. Each
+    // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one first. Each
     // slice costs a round trip and a commit, and after a failed request the peer isn't asked again for a while.
     let cells = if plan.state.log_bytes < StatePlan::default().log_bytes {
         let bytes = 200 * plan.steps.len();
@@ -159,7 +159,7 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
             + 2 * retries
             + rest
     } else if plan.has_hostile_writer() {
-        // Its false promises leave replicas unsettled, which compare their cells only after this time.
+        // Its false transfer clocks leave replicas unsettled, which compare their cells only after this time.
         chinwag_gossip::Config::default().peer_backoff
     } else {
         Duration::ZERO

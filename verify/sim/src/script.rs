@@ -321,7 +321,7 @@ fn show(world: &World, host: Host, only: Option<&str>) -> Result<String, String>
         );
     }
     if text.is_empty() {
-        text = format!("{host} has no value there\n");
+        text = format!("{host} has no value\n");
     }
     Ok(text)
 }

@@ -36,7 +36,7 @@ pub struct Overrides {
     pub transport: Option<Transport>,
     /// No faults except those requested.
     pub quiet: bool,
-    /// Whether the hosts live as laptops do.
+    /// Whether hosts are shut down, sleep, leave and join.
     pub laptops: Option<bool>,
 }
 
@@ -87,7 +87,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if overrides.quiet || overrides.partition_ms.is_some() {
         kinds.clear();
     }
-    // Some overlays have one permanent crash and no fault that would excuse a missed detection.
+    // Some overlays have one permanent crash and no fault that would explain a missed detection.
     let has_single_crash = !kinds.is_empty() && hosts >= 3 && rng.random_bool(0.12);
     if has_single_crash {
         kinds.retain(|kind| {
@@ -140,9 +140,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     plan
 }
 
-/// Draws how much history is kept. Two in three plans keep so little that logs are truncated and whole cells are
-/// transferred; in one of three, writes travel along a tree even among a few hosts; in one of three, clocks with a few
-/// process lives are first sent as sketches. Uses a random stream of its own, so that other draws stay the same.
+/// Draws how much history is kept. Two in three plans keep so little that logs are truncated and state
+/// transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of three, clocks with a few
+/// generations are first sent as sketches. Uses a random stream of its own, so that other draws stay the same.
 fn draw_state(seed: u64) -> StatePlan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(2);
@@ -229,7 +229,7 @@ fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
     network
 }
 
-/// Draws faults.
+/// Adds random faults and client operations to a plan.
 struct PlanBuilder<'a> {
     rng: &'a mut ChaCha8Rng,
     plan: &'a mut Plan,

@@ -128,12 +128,12 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
         },
         Frame::Dht(message) => match message {
             Dht::Put { .. } => "record put",
-            Dht::PutReply { .. } => "record stored",
+            Dht::PutReply { .. } => "record put reply",
             Dht::Get { .. } => "record get",
-            Dht::GetReply { .. } => "record got",
+            Dht::GetReply { .. } => "record get reply",
             Dht::Compare { .. } => "records compare",
             Dht::Offer { .. } => "records offer",
-            Dht::Missing { .. } => "records lack",
+            Dht::Missing { .. } => "records missing",
         }
         .to_owned(),
     }
@@ -186,11 +186,11 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
                 format!("synced with {}: {sent} sent, {received} received", name(world, peer))
             }
             G::ExchangeAbandoned { peer, why } => {
-                format!("gives up an exchange with {} ({why:?})", name(world, peer)).to_lowercase()
+                format!("abandons an exchange with {} ({why:?})", name(world, peer)).to_lowercase()
             }
             G::TransferProgress { .. } | G::CatchUpBegan | G::CaughtUp { .. } => return None,
             G::TransferDone { from, cells, .. } => {
-                format!("compared its whole state with {}: {cells} cells received", name(world, from))
+                format!("finished a state transfer from {}: {cells} cells received", name(world, from))
             }
             G::Converged { members, .. } => format!("sees {members} members in sync"),
             G::Partial { members, missing, .. } => {
@@ -211,21 +211,21 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
     Some(match fact {
         Fact::Started { host } => format!("-- {host} starts"),
         Fact::Stopped { host, how: Stop::Killed } => format!("-- {host} is killed"),
-        Fact::Stopped { host, how: Stop::PowerCut } => format!("-- {host} loses its power"),
-        Fact::Stopped { host, how: Stop::Clean } => format!("-- {host} ends"),
+        Fact::Stopped { host, how: Stop::PowerCut } => format!("-- {host} loses power"),
+        Fact::Stopped { host, how: Stop::Clean } => format!("-- {host} shuts down"),
         Fact::TimeSkipped { time } => format!("-- {} hours pass", time.as_secs() / 3_600),
         Fact::RecordDeleteRequested { request, key } => {
             format!("request {} deletes the record {key}", request.0)
         }
-        Fact::Paused { host } => format!("-- {host} is stopped"),
-        Fact::Resumed { host } => format!("-- {host} goes on"),
+        Fact::Paused { host } => format!("-- {host} is paused"),
+        Fact::Resumed { host } => format!("-- {host} resumes"),
         Fact::Damaged { host, how, lost } => {
             let how = how.map_or_else(|| "a hostile member".to_owned(), |how| format!("{how:?}"));
-            format!("-- the disk of {host}: {how}, {} writes gone", lost.len())
+            format!("-- the disk of {host}: {how}, {} writes lost", lost.len())
         }
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
-        Fact::Restored { from, to } => format!("-- {from} -> {to} is mended"),
-        Fact::Healed => "-- everything is mended".to_owned(),
+        Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
+        Fact::Healed => "-- all faults have ended".to_owned(),
         Fact::Meshed => "-- all hosts see each other alive".to_owned(),
         Fact::WriteRequested { host, ops, .. } => {
             let ops: Vec<String> = ops.iter().map(describe_op).collect();
@@ -265,14 +265,14 @@ fn describe_change(key: &str, what: &ChangeKind) -> String {
     match what {
         ChangeKind::Set { value, was, concurrent, .. } => {
             let instead = if was.is_empty() { String::new() } else { format!(" instead of {}", list(was)) };
-            let beside = if *concurrent { ", beside others" } else { "" };
+            let beside = if *concurrent { ", with concurrent values" } else { "" };
             format!("has {key} = {}{instead}{beside}", text(value))
         }
         ChangeKind::Enabled => format!("has {key} on"),
         ChangeKind::Deleted { kind: chinwag_crdt::Kind::Flag, .. } => format!("has {key} off"),
         ChangeKind::Deleted { was, survives, .. } => {
-            let left = if *survives { ", something is left" } else { "" };
-            format!("has lost {} of {key}{left}", list(was))
+            let left = if *survives { ", other values remain" } else { "" };
+            format!("has deleted {} of {key}{left}", list(was))
         }
         ChangeKind::Incremented { by, total } => format!("has {key} = {total} ({by:+})"),
         ChangeKind::Reset { taken, total } => format!("has {key} = {total}, reset by {taken}"),

@@ -30,7 +30,7 @@ fn invalid_arguments_are_refused() {
         (vec!["--nodes", "0"], "0 is not in 1..=10000"),
         (vec!["--duration", "0s"], "too short"),
         (vec!["--seeds", "0"], "no seeds"),
-        (vec!["--loss", "200%"], "not a share"),
+        (vec!["--loss", "200%"], "not a fraction"),
         (vec!["--scenario", "/nowhere.toml"], "/nowhere.toml"),
         (vec!["--script", "/nowhere.txt"], "/nowhere.txt"),
     ] {

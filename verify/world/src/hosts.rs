@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-/// What is to be executed at a host.
+/// An input or event that is due at a host.
 #[derive(Debug)]
 pub enum Due<I, E> {
     /// An input of its core.
@@ -23,7 +23,7 @@ pub struct Hosts<C: Core, E> {
     rng: ChaCha8Rng,
     hosts: Vec<Host<C, E>>,
     index: BTreeMap<NodeId, usize>,
-    /// Events with their host and the process life that they belong to.
+    /// Events with their host and the process that they belong to.
     events: Queue<(usize, u64, E)>,
     ticks: BTreeSet<(Moment, usize)>,
     timers_late_us: Range<u64>,
@@ -32,8 +32,8 @@ pub struct Hosts<C: Core, E> {
 struct Host<C: Core, E> {
     id: NodeId,
     core: Option<C>,
-    life: u64,
-    /// What was due since the process was suspended.
+    epoch: u64,
+    /// The inputs and events that became due while the process was suspended.
     suspended: Option<Vec<Due<C::Input, E>>>,
     tick_at: Option<Moment>,
 }
@@ -57,7 +57,7 @@ impl<C: Core, E> Hosts<C, E> {
     pub fn add(&mut self, id: NodeId) -> usize {
         let host = self.hosts.len();
         self.index.insert(id, host);
-        self.hosts.push(Host { id, core: None, life: 0, suspended: None, tick_at: None });
+        self.hosts.push(Host { id, core: None, epoch: 0, suspended: None, tick_at: None });
         host
     }
 
@@ -100,7 +100,7 @@ impl<C: Core, E> Hosts<C, E> {
     pub fn stop(&mut self, host: usize) -> Option<C> {
         self.set_tick(host, None);
         let host = &mut self.hosts[host];
-        host.life += 1;
+        host.epoch += 1;
         host.suspended = None;
         host.core.take()
     }
@@ -111,10 +111,10 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].suspended.get_or_insert_default();
     }
 
-    /// Resumes the process (SIGCONT). Returns what was due since its suspension, in order.
+    /// Resumes the process (SIGCONT). Returns the inputs and events queued since its suspension, in order.
     pub fn resume(&mut self, host: usize) -> Vec<Due<C::Input, E>> {
         let due = self.hosts[host].suspended.take().unwrap_or_default();
-        self.expect_tick(host);
+        self.schedule_tick(host);
         due
     }
 
@@ -123,7 +123,7 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].core.as_ref()
     }
 
-    /// The same, to look behind its inputs and outputs.
+    /// Mutable access to the core of a host that is up.
     pub fn core_mut(&mut self, host: usize) -> Option<&mut C> {
         self.hosts[host].core.as_mut()
     }
@@ -140,7 +140,7 @@ impl<C: Core, E> Hosts<C, E> {
 
     /// Schedules an event of a host's current process.
     pub fn put(&mut self, at: Moment, host: usize, event: E) {
-        self.events.put(at, (host, self.hosts[host].life, event));
+        self.events.put(at, (host, self.hosts[host].epoch, event));
     }
 
     /// Schedules an event after a delay that is drawn from a range in microseconds.
@@ -163,7 +163,7 @@ impl<C: Core, E> Hosts<C, E> {
     }
 
     /// Schedules the tick of a host's next deadline.
-    pub(crate) fn expect_tick(&mut self, host: usize) {
+    pub(crate) fn schedule_tick(&mut self, host: usize) {
         let deadline = self.hosts[host].core.as_ref().filter(|_| self.runs(host)).and_then(C::next_deadline);
         let late = if self.timers_late_us.is_empty() || deadline.is_none() {
             0
@@ -199,9 +199,9 @@ impl<C: Core, E> Hosts<C, E> {
                 self.set_tick(host, None);
                 return Some((host, Due::Input(C::TICK)));
             }
-            let (_, (host, life, event)) = self.events.pop()?;
+            let (_, (host, epoch, event)) = self.events.pop()?;
             match &mut self.hosts[host] {
-                process if process.life != life || process.core.is_none() => {}
+                process if process.epoch != epoch || process.core.is_none() => {}
                 Host { suspended: Some(due), .. } => due.push(Due::Event(event)),
                 _ => return Some((host, Due::Event(event))),
             }

@@ -1,7 +1,7 @@
 //! Protocol cores in virtual time, for tests and measurements.
 //!
-//! A simulated world implements [`World`]: what an output of a core does to the network and the disks, and what an event
-//! does at a host. Its [`Hosts`] have everything that all worlds share: the clock, the processes, and the queue of events
+//! A simulated world implements [`World`]: the effect of each output of a core on the network and the disks, and of
+//! each event on a host. Its [`Hosts`] have everything that all worlds share: the clock, the processes, and the queue of events
 //! and deadlines. Nothing reads a real clock, and all randomness comes from the seed, so equal seeds give equal runs.
 
 mod hosts;
@@ -20,7 +20,7 @@ const TICKS_AT_ONCE_MAX: usize = 10;
 pub trait World {
     /// The protocol that every host runs.
     type Core: Core;
-    /// What happens at a host after a delay, such as the arrival of a frame.
+    /// A delayed event at a host, such as the arrival of a frame.
     type Event;
 
     /// The hosts of this world.
@@ -30,7 +30,7 @@ pub trait World {
     fn perform(&mut self, host: usize, output: <Self::Core as Core>::Output);
 
     /// Executes a due event of a running host.
-    fn happen(&mut self, host: usize, event: Self::Event);
+    fn on_event(&mut self, host: usize, event: Self::Event);
 
     /// Passes an input to a host's core and performs the outputs. The input waits if the process is suspended, and is lost
     /// if there is none.
@@ -55,7 +55,7 @@ pub trait World {
         while let Some(output) = self.hosts().poll_output(host) {
             self.perform(host, output);
         }
-        self.hosts().expect_tick(host);
+        self.hosts().schedule_tick(host);
     }
 
     /// Executes the next event or tick until `end`. Returns false, and moves the clock to `end`, if there is none.
@@ -78,7 +78,7 @@ pub trait World {
     fn execute(&mut self, host: usize, due: Due<<Self::Core as Core>::Input, Self::Event>) {
         match due {
             Due::Input(input) => self.handle(host, input),
-            Due::Event(event) => self.happen(host, event),
+            Due::Event(event) => self.on_event(host, event),
         }
     }
 

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_times_keep_the_insertion_order_and_places_are_reused() {
+    fn equal_times_keep_the_insertion_order_and_slots_are_reused() {
         let mut queue = Queue::default();
         let at = Moment::from_millis;
         for round in 0..3 {

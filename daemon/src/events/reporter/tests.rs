@@ -70,7 +70,7 @@ impl World {
             world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
-            world.happen(host, Due::Second);
+            world.on_event(host, Due::Second);
             if host > 0 {
                 world.connect(0, host);
             }
@@ -194,7 +194,7 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, host: usize, due: Due) {
+    fn on_event(&mut self, host: usize, due: Due) {
         let (now, wall) = (self.hosts.now(), self.wall());
         match due {
             Due::Frame(from, lane, bytes) => self.handle(host, Input::Frame { from, lane, bytes }),

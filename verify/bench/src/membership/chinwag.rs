@@ -274,7 +274,7 @@ impl chinwag_world::World for Chinwag {
         }
     }
 
-    fn happen(&mut self, n: usize, arrival: Arrival) {
+    fn on_event(&mut self, n: usize, arrival: Arrival) {
         self.arrive(n, arrival);
     }
 }

@@ -249,7 +249,7 @@ impl FocaOverlay {
         }
     }
 
-    fn happen(&mut self, n: usize, happening: Happening) {
+    fn on_event(&mut self, n: usize, happening: Happening) {
         match (self.nodes[n].machine, happening) {
             (Machine::Runs, happening) => self.handle(n, happening),
             (Machine::Paused, Happening::Data(bytes)) => self.nodes[n].inbox.push(bytes),
@@ -282,7 +282,7 @@ impl Overlay for FocaOverlay {
         while let Some(at) = self.queue.next_at().filter(|at| *at <= end) {
             self.now = self.now.max(at);
             if let Some((_, (n, happening))) = self.queue.pop() {
-                self.happen(n, happening);
+                self.on_event(n, happening);
             }
         }
         self.now = end;

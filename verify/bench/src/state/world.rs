@@ -347,7 +347,7 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn happen(&mut self, number: usize, happening: Happening) {
+    fn on_event(&mut self, number: usize, happening: Happening) {
         match happening {
             Happening::Arrive { from, .. } if self.is_cut(from, number) => {}
             Happening::Arrive { from, frame } => {

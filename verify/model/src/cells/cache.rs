@@ -1,6 +1,6 @@
 //! All replica states that occur in a model, each stored once with a way to recreate it.
 //!
-//! As in [`deltas::cache`](crate::deltas::library). A replica's number stands for its observable state and future
+//! As in [`deltas::cache`](crate::deltas::cache). A replica's number stands for its observable state and future
 //! behaviour, and for those of the replica that would be recovered from its disk if the process restarted now. The two
 //! are compared in each state, so a process may end at any moment, independent of the bound on restarts: only the
 //! effects of a *new generation* and of returned floors need a real restart.
@@ -48,7 +48,7 @@ pub struct Verdict {
     pub equals_replay: bool,
 }
 
-/// What replicas compare once their clocks are equal.
+/// The state that replicas compare once their clocks are equal.
 #[derive(Debug, PartialEq)]
 struct ComparedState {
     clock: Digest,
@@ -177,7 +177,7 @@ impl<R: Rules> StateCache<R> {
         format!("{op:?} of `{}` by replica {at} (its write {})", entry.key, entry.dot.counter)
     }
 
-    /// Describes a promise or a slice.
+    /// Describes a transfer context or a slice.
     pub(crate) fn describe_message(&self, step: &Step) -> String {
         let tables = self.tables();
         match step {

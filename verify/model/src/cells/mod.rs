@@ -1,20 +1,20 @@
-//! Whole cells: three replicas, with sessions and entries in any order, and restarts in between.
+//! State transfer: three replicas, with sessions and entries in any order, and restarts in between.
 //!
 //! A replica that is too far behind for the log receives cells without their history, and a value that is absent but
 //! covered counts as removed (Almeida, Shoker, Baquero 2018, section 7). In [`chinwag_crdt::Replica`], a session
-//! receives slice after slice, from senders that keep changing, while entries that weren't promised still arrive. It
+//! receives slice after slice, from senders that keep changing, while entries beyond its clock still arrive. It
 //! may be abandoned, or continued by the next process. The checker tries every order, on real replicas.
 //!
 //! # State
 //!
 //! Three replicas with their disks, one key or two, and the set of all writes. Each write's entry stays deliverable to
 //! every replica. An entry that no log has any more is one that is never delivered, and every write has runs in which
-//! it isn't. Likewise, a promise or a slice that was delayed is one from a replica that hasn't changed since.
+//! it isn't. Likewise, a transfer context or a slice that was delayed is one from a replica that hasn't changed since.
 //!
 //! # Actions
 //!
 //! A replica writes; receives an entry; starts a session with another one, replacing any open session; receives the
-//! next slice, with one part or with everything, from any replica that covers the promise, whether or not that one has
+//! next slice, with one part or with everything, from any replica that covers the transfer context, whether or not that one has
 //! a session itself; ends the session after all slices; abandons it; drops the floors of resets; writes a checkpoint;
 //! restarts with a new generation, from the checkpoint and the rows after it. Everything is durable at once: staging is
 //! covered by [`deltas`](crate::deltas), and nothing is staged when a slice is merged.
@@ -25,7 +25,7 @@
 //! cells may contain more than the clock covers. So *exact* content is required only of replicas that cover all writes.
 //! All others must, at every moment, show the live values that they cover, and show no value whose removal they cover.
 //!
-//! # What is exhaustive, and what is bounded
+//! # Bounds
 //!
 //! All orders of all actions are tried, without a depth limit. The number of actions per run, and the replicas that
 //! perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows, and sessions by key
@@ -46,7 +46,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use writes::WriteId;
 
-/// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, doomed dots.
+/// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, pending removals.
 pub const CELLS_EQUAL_ENTRIES: &str = "cells have the effect of their entries";
 /// A replica that covers all writes shows exactly the values given by the definition.
 pub const EXACT: &str = "a replica that covers all writes is exact";
@@ -56,7 +56,7 @@ pub const NO_RESURRECTION: &str = "removed values stay removed";
 pub const NO_LOST_VALUE: &str = "covered live values are shown";
 /// Recovery from a disk gives the replica that wrote it, except for dropped floors.
 pub const RECOVERY_IS_EXACT: &str = "recovery gives the same replica";
-/// Entries, promises and slices of correct replicas are accepted.
+/// Entries, transfer contexts and slices of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct message is refused";
 
 /// The number of actions per run, and the replicas that perform them.
@@ -76,7 +76,7 @@ pub struct Bounds {
     pub sessions: u8,
     /// Number of abandoned sessions.
     pub breaks: u8,
-    /// How often floors are dropped.
+    /// Number of times that floors are dropped.
     pub drops: u8,
     /// Number of checkpoints.
     pub checkpoints: u8,
@@ -91,7 +91,7 @@ pub struct ActionCounts {
     pub sessions: u8,
     /// Sessions abandoned.
     pub breaks: u8,
-    /// How often floors were dropped.
+    /// Number of times that floors were dropped.
     pub drops: u8,
     /// Checkpoints.
     pub checkpoints: u8,
@@ -115,11 +115,11 @@ impl<R> Clone for Replicas<R> {
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
-    /// The replicas, by their numbers in the library.
+    /// The replicas, by their numbers in the cache.
     pub replicas: [SnapshotId; 3],
     /// All writes.
     pub made: BTreeSet<WriteId>,
-    /// How much has happened.
+    /// The actions so far.
     pub count: ActionCounts,
 }
 
@@ -128,7 +128,7 @@ pub struct Run {
 pub struct Action {
     /// The replica.
     pub at: usize,
-    /// The sender of a promise or a slice.
+    /// The sender of a transfer context or a slice.
     pub from: Option<usize>,
     /// The step.
     pub step: Step,
@@ -264,12 +264,15 @@ impl<R: Rules> Model for Replicas<R> {
             Property::always(NOTHING_REFUSED, |model, run: &Run| {
                 model.snapshots(run).iter().all(|snapshot| !snapshot.process.has_refused)
             }),
-            Property::sometimes("all cover all, and sessions are over", |model, run: &Run| {
-                run.made.len() == usize::from(model.bounds.writes)
-                    && run.count.sessions == model.bounds.sessions
-                    && model.snapshots(run).iter().all(|snapshot| snapshot.replica().session().is_none())
-                    && model.every(run, |verdict| verdict.covers_all)
-            }),
+            Property::sometimes(
+                "every replica covers every write, and all sessions are over",
+                |model, run: &Run| {
+                    run.made.len() == usize::from(model.bounds.writes)
+                        && run.count.sessions == model.bounds.sessions
+                        && model.snapshots(run).iter().all(|snapshot| snapshot.replica().session().is_none())
+                        && model.every(run, |verdict| verdict.covers_all)
+                },
+            ),
         ]
     }
 }

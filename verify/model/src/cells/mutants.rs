@@ -3,7 +3,7 @@
 use super::rules::Rules;
 use chinwag_crdt::{Clock, Dot, Extent, Part, Replica, Slice, TransferContext};
 
-/// Promised entries are accepted during the session.
+/// Entries that the transfer's clock covers are accepted during the session.
 #[derive(Debug, Clone, Copy)]
 pub struct AcceptsCoveredEntries;
 
@@ -13,7 +13,7 @@ impl Rules for AcceptsCoveredEntries {
     }
 }
 
-/// A promise omits the doomed dots.
+/// A transfer context omits the pending removals.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutPendingRemovals;
 
@@ -23,7 +23,7 @@ impl Rules for ContextWithoutPendingRemovals {
     }
 }
 
-/// A promise omits the floors.
+/// A transfer context omits the floors.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutFloors;
 
@@ -94,7 +94,7 @@ impl Rules for DropsFloorsOfOpenRuns {
     }
 }
 
-/// Floors without a run are omitted from promises: they are invisible, so cells that differ only in them look equal.
+/// Floors without a run are omitted from transfer contexts: they are invisible, so cells that differ only in them look equal.
 #[derive(Debug, Clone, Copy)]
 pub struct OmitsFloorsWithoutRuns;
 
@@ -108,7 +108,7 @@ impl Rules for OmitsFloorsWithoutRuns {
     }
 }
 
-/// The clock of a promise has no gaps: a writer's highest counter covers all below it.
+/// The clock of a transfer context has no gaps: a writer's highest counter covers all below it.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutGaps;
 

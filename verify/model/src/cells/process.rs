@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The number of a promise.
+/// The number of a transfer context.
 pub type ContextId = usize;
 /// The number of a slice.
 pub type SliceId = usize;
@@ -286,7 +286,7 @@ impl Fingerprint {
         }
     }
 
-    /// The same without floors that have no run.
+    /// This fingerprint without the floors that have no run.
     pub(crate) fn without_lone_floors(mut self) -> Self {
         for (_, parts) in &mut self.cells {
             parts.retain(|(_, _, run, floor)| run.is_some() || floor.is_none());

@@ -1,16 +1,16 @@
-//! The rules for whole cells: those of a real [`Replica`], unless a mutant replaces one.
+//! The rules for state transfers: those of a real [`Replica`], unless a mutant replaces one.
 
 use super::process;
 use chinwag_crdt::{Clock, Replica, Slice, TransferContext};
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
-    /// Whether promised entries are accepted during a session.
+    /// Whether entries that the transfer's clock covers are accepted during a session.
     fn accepts_covered_entries(&self) -> bool {
         false
     }
 
-    /// The promise of that replica.
+    /// The transfer context of that replica.
     fn transfer_context(&self, replica: &Replica) -> TransferContext {
         replica.transfer_context()
     }

@@ -44,7 +44,7 @@ pub struct Snapshot {
     replica: Replica,
     /// The committed entries in order, each once.
     committed: Vec<WriteId>,
-    /// The same as a set.
+    /// The committed entries as a set.
     pub delivered: BTreeSet<WriteId>,
     /// The staged entries.
     pub staged: Vec<WriteId>,

@@ -21,7 +21,7 @@
 //! See [`Replicas::properties`]. [`writes`] defines what a reader must see, in three lines and without the replica's
 //! data structures: the written values that no write that had seen them has replaced.
 //!
-//! # What is exhaustive, and what is bounded
+//! # Bounds
 //!
 //! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted commits per
 //! run, and the kinds of operations, are bounded ([`Bounds`]).
@@ -87,7 +87,7 @@ impl<R: Rules> Clone for Replicas<R> {
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
-    /// The replicas, by their numbers in the library.
+    /// The replicas, by their numbers in the cache.
     pub replicas: [SnapshotId; 3],
     /// All entries sent.
     pub network: BTreeSet<WriteId>,
@@ -211,7 +211,7 @@ impl<R: Rules> Model for Replicas<R> {
             Property::always(NOTHING_REFUSED, |model, run: &Run| {
                 model.every(run, |snapshot| !snapshot.has_refused)
             }),
-            Property::sometimes("all have all", |model, run: &Run| {
+            Property::sometimes("every replica has every entry", |model, run: &Run| {
                 run.writes == model.bounds.writes
                     && model.every(run, |snapshot| snapshot.delivered == run.network)
             }),

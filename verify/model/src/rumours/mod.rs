@@ -23,7 +23,7 @@
 //! See [`Overlay::properties`], for example: beliefs never decrease; after all deliveries, all observers agree, and a
 //! running subject is alive in all views.
 //!
-//! # What is exhaustive, and what is bounded
+//! # Bounds
 //!
 //! All orders of all actions are tried, without a depth limit. The number of changes, accusations and restarts per run
 //! is bounded ([`Bounds`]). Not modelled: an observer that restarts, which deliberately forgets mere claims; and the checks
@@ -52,17 +52,17 @@ pub const RUNNING_ENDS_ALIVE: &str = "a running member ends up alive everywhere"
 pub const ONLY_SUBJECT_INCREMENTS: &str = "only the subject raises its incarnation";
 /// A member that was down or stopped becomes present again only with a later incarnation or generation.
 pub const STAY_DEAD: &str = "a dead member returns only with a later incarnation";
-/// The incarnation increases by one per change of the record, and by one per accused incarnation of this process life.
+/// The incarnation increases by one per change of the record, and by one per accused incarnation of this generation.
 pub const INCARNATION_BOUNDED: &str = "false accusations do not inflate incarnations";
 
 /// The number of actions per run.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Changes of the subject's record, without goodbyes.
+    /// Changes of the subject's record, not counting a clean stop.
     pub changes: u8,
     /// Accusations by the observers' failure detectors.
     pub accusations: u8,
-    /// Restarts after a crash or a goodbye.
+    /// Restarts after a crash or a clean stop.
     pub restarts: u8,
 }
 
@@ -89,7 +89,7 @@ pub enum Action {
     Refute,
     /// The subject changes its record: a new address.
     Change,
-    /// The subject says goodbye.
+    /// The subject stops cleanly.
     Stop,
     /// The subject's process ends.
     Crash,
@@ -245,17 +245,17 @@ impl<R: Rules> Model for Overlay<R> {
         let version = |v: &Version| format!("{} at {}.{}", v.state, v.generation.get(), v.incarnation.get());
         match action {
             Action::Deliver(at, Message::Record { version: v, signer }) => {
-                format!("observer {at} hears the record `{}` signed by the {signer:?}", version(v))
+                format!("observer {at} receives the record `{}` signed by the {signer:?}", version(v))
             }
             Action::Deliver(at, Message::Claim(v)) => {
-                format!("observer {at} hears the claim `{}`", version(v))
+                format!("observer {at} receives the claim `{}`", version(v))
             }
             Action::Accuse(at, state) => format!("observer {at} finds it {state}"),
             Action::Vouch(at) => format!("observer {at} clears it"),
-            Action::ReceiveClaim(v) => format!("the subject hears the claim `{}`", version(v)),
+            Action::ReceiveClaim(v) => format!("the subject receives the claim `{}`", version(v)),
             Action::Refute => "the subject refutes".to_owned(),
             Action::Change => "the subject changes its record".to_owned(),
-            Action::Stop => "the subject says goodbye".to_owned(),
+            Action::Stop => "the subject stops cleanly".to_owned(),
             Action::Crash => "the subject crashes".to_owned(),
             Action::Restart => "the subject starts again".to_owned(),
         }
@@ -290,13 +290,13 @@ impl<R: Rules> Model for Overlay<R> {
                     || run.observers.iter().all(|observer| observer.known == Some(own))
                     || !model.is_quiescent(run)
             }),
-            Property::sometimes("one refutes and all believe it", |model, run: &Run| {
+            Property::sometimes("the subject refutes, and all observers accept it", |model, run: &Run| {
                 let own = run.subject.own;
                 own.incarnation.get() > 2
                     && run.observers.iter().all(|observer| observer.known == Some(own))
                     && model.is_quiescent(run)
             }),
-            Property::sometimes("one returns from the dead", |_, run: &Run| {
+            Property::sometimes("the subject returns after it was down", |_, run: &Run| {
                 run.observers
                     .iter()
                     .any(|o| o.last_absent.is_some() && o.is_present_after(o.last_absent) && o.sees_present())

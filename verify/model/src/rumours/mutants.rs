@@ -91,7 +91,7 @@ impl Rules for FirstAccusationStays {
     }
 }
 
-/// A suspicion overrides a goodbye of the same incarnation.
+/// A suspicion overrides a clean stop of the same incarnation.
 #[derive(Debug, Clone, Copy)]
 pub struct SuspectOverridesStopped;
 

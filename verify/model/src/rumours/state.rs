@@ -51,7 +51,7 @@ pub struct Run {
     pub observers: [Observer; 2],
     /// All messages sent.
     pub network: BTreeSet<Message>,
-    /// Changes of the subject's record in its current process life.
+    /// Changes of the subject's record in its current generation.
     pub changes: u8,
     /// Accusations by failure detectors.
     pub accusations: u8,

@@ -55,7 +55,7 @@ impl Checker for Acknowledged {
         vec![
             ("register writes compared", self.compared),
             ("register writes replaced", self.replaced),
-            ("register writes excused", self.exempted),
+            ("register writes exempt", self.exempted),
         ]
     }
 }

@@ -75,7 +75,7 @@ impl Convergence {
         Some(self.meshed?.since(self.healed?).as_millis() as u64)
     }
 
-    /// Milliseconds from `Healed` until all replicas were equal for good; `None` if they are not.
+    /// Milliseconds from `Healed` until all replicas were equal permanently; `None` if they are not.
     pub fn converged_ms(&self) -> Option<u64> {
         self.meshed?;
         Some(self.equal?.since(self.healed?).as_millis() as u64)

@@ -1,11 +1,11 @@
 //! Every crash is detected by every member in time.
 //!
 //! This is the *completeness* of a failure detector (Das, Gupta, Motivala 2002, section 1: every failure is detected by
-//! every member; section 3.1: how fast). The checker judges each end of a process, crash or goodbye, that lasts for
+//! every member; section 3.1: how fast). The checker checks each end of a process, crash or clean shutdown, that lasts for
 //! [`TimeLimits::crash_known`]. By then every observer that considered the member alive or suspect when it ended, and
 //! that has run unpaused since, must consider it down or left, or no longer show it.
 //!
-//! A crash is not judged if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
+//! A crash is not checked if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
 //! because dissemination and verification may then fail.
 //!
 //! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once
@@ -30,7 +30,7 @@ pub struct CrashKnown {
     present: Vec<BitSet>,
     /// The last end of each host that doesn't run.
     crashes: BTreeMap<Host, Crash>,
-    /// When each crash is judged.
+    /// When each crash is checked.
     deadlines: VecDeque<(Moment, Host)>,
     detections: Vec<Detection>,
     is_healed: bool,
@@ -83,7 +83,7 @@ impl CrashKnown {
         }
     }
 
-    /// Detection times of all crashes whose host has returned; of all crashes once the run has ended. Goodbyes, and
+    /// Detection times of all crashes whose host has returned; of all crashes once the run has ended. Clean shutdowns, and
     /// crashes without a running observer, are not included.
     pub fn detections(&self) -> &[Detection] {
         &self.detections
@@ -138,7 +138,7 @@ impl Checker for CrashKnown {
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
-            ("crashes and goodbyes judged", self.checked),
+            ("crashes and shutdowns checked", self.checked),
             ("observers that had to detect them", self.observers),
             ("final beliefs checked", self.beliefs_checked),
         ]
@@ -173,7 +173,7 @@ impl CrashKnown {
         });
     }
 
-    /// Excuses an observer that doesn't run all the time.
+    /// Exempts an observer that doesn't run all the time.
     fn exempt(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
@@ -306,7 +306,7 @@ mod tests {
         let detection =
             Detection { killed: true, first_suspect: ms(300), first_down: ms(500), all_down: ms(1000) };
         assert_eq!(checker.detections(), [detection]);
-        assert_eq!(coverage(&checker, "crashes and goodbyes judged"), 1);
+        assert_eq!(coverage(&checker, "crashes and shutdowns checked"), 1);
         assert_eq!(coverage(&checker, "observers that had to detect them"), 2);
     }
 

@@ -1,6 +1,6 @@
-//! Faults that excuse a false death: those that an observer can't distinguish from a crash.
+//! Faults that exempt a false death from being a violation: those that an observer can't distinguish from a crash.
 //!
-//! The failure detector promises more than "no false verdict without a fault":
+//! The failure detector guarantees more than "no false verdict without a fault":
 //!
 //! - *A cut to a single host causes no verdict.* A verdict needs the findings of other members, so a host that is cut
 //!   off from one member, or from all, can't convict a member that others reach. After a long silence it may give up on
@@ -18,7 +18,7 @@ use std::time::Duration;
 const STALL_MEMORY: Duration = Duration::from_secs(300);
 /// Longer stalls aren't fully tolerated: the advertised mean is bounded, so that crashes stay detectable.
 const TOLERATED_STALL_MAX: Duration = Duration::from_secs(30);
-/// News reaches all members within this fraction of the aftermath.
+/// An update reaches all members within this fraction of the grace period.
 const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 
 /// The faults observed so far.
@@ -26,7 +26,7 @@ const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 pub(super) struct Exemptions {
     grace_period: Duration,
     pub(super) faults: Faults,
-    /// Pairs of hosts cut off from each other, in either direction, since the first cut that is open or whose aftermath
+    /// Pairs of hosts cut off from each other, in either direction, since the first cut that is open or whose grace period
     /// isn't over.
     cut_from: BTreeMap<Host, BTreeSet<Host>>,
     /// Hosts disturbed during that time.
@@ -50,7 +50,7 @@ struct Stalls {
 }
 
 impl Exemptions {
-    /// `grace_period` is how long after a fault it still excuses.
+    /// `grace_period` is the time after a fault in which it still exempts a verdict.
     pub(super) fn new(grace_period: Duration) -> Self {
         Exemptions {
             grace_period,
@@ -70,7 +70,7 @@ impl Exemptions {
         }
         if !self.faults.is_cut(now, self.grace_period) {
             self.cut_from.clear();
-            // A host disturbed just before a cut may be accused for that, and the cut can delay the news.
+            // A host disturbed just before a cut may be accused for that, and the cut can delay that update.
             let (faults, grace_period) = (&self.faults, self.grace_period);
             self.disturbed.retain(|host| faults.is_disturbed(*host, now, grace_period));
         }
@@ -110,7 +110,7 @@ impl Exemptions {
         self.tolerated_pauses
     }
 
-    /// Whether `host` is excused for declaring the running host `about` down; `alone`: by silence, without NACKs.
+    /// Whether `host` is exempt for declaring the running host `about` down; `alone`: by silence, without NACKs.
     pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
         let is_disturbed = |it| self.faults.is_disturbed(it, now, self.grace_period);
         is_disturbed(host)
@@ -164,7 +164,7 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Whether host 0 is excused for declaring host 1 down at `ms`; the aftermath is 500 ms.
+    /// Whether host 0 is exempt for declaring host 1 down at `ms`; the grace period is 500 ms.
     fn exempted(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
         let mut exemptions = Exemptions::new(time_limits().grace_period);
         (0..5).for_each(|host| exemptions.observe(&at(0, started(host))));

@@ -1,15 +1,15 @@
 //! No running, reachable member is declared down.
 //!
 //! This is the *accuracy* of a failure detector (Das, Gupta, Motivala 2002, section 1; Chandra and Toueg 1996). No
-//! detector achieves it fully, because an unreachable member looks like a dead one. A false death is therefore excused
+//! detector achieves it fully, because an unreachable member looks like a dead one. A false death is therefore exempt
 //! if the observer can't distinguish it from a crash:
 //!
 //! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or it was
-//!   disturbed while other links were cut, which delays news;
+//!   disturbed while other links were cut, which delays updates;
 //! - the observer or the member is or recently was paused, or its process recently started or ended, so that the
-//!   verdict refers to the previous process. A stall covered by the member's advertised stall time is no excuse.
+//!   verdict refers to the previous process. A stall covered by the member's advertised stall time is no exemption.
 //!
-//! "Recently" means within [`TimeLimits::grace_period`](super::Patience::aftermath). Suspicions are counted, but are no
+//! "Recently" means within [`TimeLimits::grace_period`](super::TimeLimits::grace_period). Suspicions are counted, but are no
 //! violations.
 
 use super::Checker;
@@ -29,18 +29,18 @@ pub struct FalseDeath {
 }
 
 impl FalseDeath {
-    /// `grace_period` is how long after a fault it still excuses.
+    /// `grace_period` is the time after a fault in which it still exempts a verdict.
     pub fn new(grace_period: Duration) -> Self {
         let exemptions = Exemptions::new(grace_period);
         FalseDeath { exemptions, deaths: 0, exempted: 0, unexplained: 0, suspicions: 0 }
     }
 
-    /// Number of false deaths, per observer, that a fault excuses.
+    /// Number of false deaths, per observer, that a fault explains.
     pub fn exempted(&self) -> u64 {
         self.exempted
     }
 
-    /// Number of false deaths without an excuse: violations.
+    /// Number of false deaths without an exemption: violations.
     pub fn unexplained(&self) -> u64 {
         self.unexplained
     }
@@ -84,7 +84,7 @@ impl Checker for FalseDeath {
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("death verdicts", self.deaths),
-            ("deaths of running members, excused", self.exempted),
+            ("deaths of running members, exempt", self.exempted),
             ("pauses that must be tolerated", self.exemptions.tolerated_pauses()),
             ("suspicions of running members", self.suspicions),
         ]
@@ -100,7 +100,7 @@ mod tests {
         member_changed(0, 1, State::Down)
     }
 
-    /// Two hosts that run since 0 ms; the aftermath is 500 ms.
+    /// Two hosts that run since 0 ms; the grace period is 500 ms.
     fn check(history: Vec<(u64, Fact)>) -> (FalseDeath, usize) {
         let mut checker = FalseDeath::new(time_limits().grace_period);
         let started = [(0, started(0)), (0, started(1)), (0, started(2))];
@@ -125,7 +125,11 @@ mod tests {
     #[test]
     fn declaring_a_running_host_down_is_a_violation() {
         assert_eq!(violations(vec![(501, down())]), 1);
-        assert_eq!(violations(vec![(501, paused(2)), (502, down())]), 1, "a third one's pause is no excuse");
+        assert_eq!(
+            violations(vec![(501, paused(2)), (502, down())]),
+            1,
+            "a third one's pause is no exemption"
+        );
     }
 
     #[test]

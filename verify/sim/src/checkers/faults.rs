@@ -1,4 +1,4 @@
-//! Current and recent faults, which excuse an accusation.
+//! Current and recent faults, which may explain an accusation.
 
 use super::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation};
@@ -20,7 +20,7 @@ pub(super) struct Faults {
     /// Hosts that members refuse.
     evicted: BTreeSet<Host>,
     cuts: BTreeSet<(Host, Host)>,
-    /// When a cut was last mended.
+    /// When a cut link was last restored.
     restored: Option<Moment>,
 }
 

@@ -7,7 +7,7 @@ use chinwag_crdt::{ChangeKind, Dot, Hlc, Kind, Op, Read, Sibling};
 use chinwag_membership::State;
 use std::time::Duration;
 
-/// One second for every limit, and half a second for the aftermath.
+/// One second for every limit, and half a second for the grace period.
 pub(crate) fn time_limits() -> TimeLimits {
     let second = Duration::from_secs(1);
     TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second / 2 }
@@ -160,7 +160,7 @@ pub(crate) fn elements(texts: &[&str]) -> Option<Read> {
     Some(Read::Set(values(texts)))
 }
 
-/// A belief about process life 1 at incarnation 0.
+/// A belief about generation 1 at incarnation 0.
 pub(crate) fn member_changed(host: u32, about: u32, state: State) -> Fact {
     member_changed_at(host, about, state, Some((1, 0)))
 }

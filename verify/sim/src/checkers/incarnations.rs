@@ -2,14 +2,14 @@
 //!
 //! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation alive <
 //! suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes the larger one,
-//! so within one process life of the observer no belief may decrease. This also holds after a member was reaped: a
+//! so within one generation of the observer no belief may decrease. This also holds after a member was reaped: a
 //! forgotten member can't return in its old state.
 //!
 //! One belief may be withdrawn at the same incarnation: down by silence alone. It is the observer's own and isn't
 //! gossiped, and received rumours are merged as if it didn't exist.
 //!
 //! Only [`Alive`](State::Alive) always names generation and incarnation. An event without a generation refers to the
-//! known process life, because news of another one always starts with alive or left; left names neither and may have a
+//! known generation, because an update about another one always starts with alive or left; left names neither and may have a
 //! higher incarnation.
 
 use super::Checker;

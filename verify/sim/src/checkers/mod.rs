@@ -1,6 +1,6 @@
 //! Invariants of every run. Each checker reads the stream of observations and reports violations.
 //!
-//! Each checker has tests with a history that violates its rule. In addition, the mutants in `verify/sim/tests` break one rule
+//! Each checker has tests with a history that violates its rule. In addition, the mutants in `verify/sim/src/tests` break one rule
 //! of a core each, and a checker must detect every one of them.
 
 mod bit_set;
@@ -76,7 +76,7 @@ pub trait Checker: Any {
     /// Handles the next observation. Violations are pushed to `violations`.
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>);
 
-    /// What the checker has examined: names and counts. A run in which all are zero proves nothing.
+    /// Named counts of the checks made. A run in which all are zero proves nothing.
     fn coverage(&self) -> Vec<(&'static str, u64)>;
 }
 
@@ -89,7 +89,7 @@ pub struct TimeLimits {
     pub meshed: Duration,
     /// From `Meshed` until all digests are equal: three anti-entropy rounds plus the transfer time of the data.
     pub converged: Duration,
-    /// How long after a cut or a pause an accusation may still be its consequence.
+    /// The time after a cut or a pause in which an accusation may still be its consequence.
     pub grace_period: Duration,
 }
 

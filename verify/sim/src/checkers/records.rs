@@ -1,11 +1,11 @@
 //! Every stored DHT record can be read through every node after healing.
 //!
 //! A put that is answered as stored is durable on the requested number of owners, and owners hand over their records,
-//! so each such element must be in every read at the end. Elements that were only on a damaged disk are excused. An
+//! so each such element must be in every read at the end. Elements that were only on a damaged disk are exempt. An
 //! element whose put was unanswered, or not fully stored, may or may not be present.
 //!
 //! A deleted record doesn't return: once the delete of a record with one element is answered as stored, no read after healing
-//! shows that element. Excused if a fault destroyed the last tombstone, or restored the record from a backup.
+//! shows that element. Exempt if a fault destroyed the last tombstone, or restored the record from a backup.
 
 use super::Checker;
 use super::bit_set::BitSet;

@@ -1,7 +1,7 @@
 //! Which register write replaced which: the observed happened-before relation among writes.
 //!
 //! A write replaces what its origin had seen (Almeida et al. 2018, section 7.3), as reported by the origin's event.
-//! Events of other hosts aren't used: a host with a bug in replacing values would excuse itself.
+//! Events of other hosts aren't used: a host with a bug in replacing values would hide its own bug.
 
 use super::ledger::{Certainty, Entry, Ledger, OpId, RequestStatus};
 use crate::observation::{Fact, Host, Observation};

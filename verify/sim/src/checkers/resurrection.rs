@@ -7,7 +7,7 @@
 //!   once per run, so a repeated value is always an old write. A restart changes nothing, because visible state was
 //!   durable; after disk damage, the host may receive everything again in any order.
 //! - At the end no running host shows an element whose removal was acknowledged, nor a register value that was replaced
-//!   or deleted. Excused if that removal or write was only on a damaged disk.
+//!   or deleted. Exempt if that removal or write was only on a damaged disk.
 
 use super::Checker;
 use super::bit_set::BitSet;

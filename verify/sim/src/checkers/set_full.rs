@@ -4,7 +4,7 @@
 //! it. Every later read must contain it. Reads are taken after healing and convergence, so the last read of each host
 //! decides.
 //!
-//! Excused are elements with a remove request that wasn't refused, and those whose add was only on a damaged disk.
+//! Exempt are elements with a remove request that wasn't refused, and those whose add was only on a damaged disk.
 //! Whether a removed element may be present is decided by [`resurrection`](super::resurrection).
 
 use super::Checker;

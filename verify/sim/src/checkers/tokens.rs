@@ -2,7 +2,7 @@
 //!
 //! A client that waits for n holders receives the number of members that hold its write durably. At that moment at
 //! least that many disks must contain it, including disks of stopped machines. A disk damaged since the request may
-//! have contained it and excuses one. An acknowledged write is on at least one disk.
+//! have contained it, and counts as one. An acknowledged write is on at least one disk.
 //!
 //! A client that awaits a token at another node is answered "visible" only if the write is visible there.
 

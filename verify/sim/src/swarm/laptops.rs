@@ -1,4 +1,4 @@
-//! Draws the life of laptops into a plan: shutdowns, absence, wrong clocks, backups, and changes of the membership.
+//! Adds laptop behaviour to a plan: shutdowns, absence, wrong clocks, backups, and changes of the membership.
 
 use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::{Damage, Host};
@@ -93,7 +93,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A home is restored from an earlier backup.
+    /// A data directory is restored from an earlier backup.
     fn backup(&mut self) {
         let (host, at) = (self.laptop(), self.any_time());
         let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
@@ -112,7 +112,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A reader becomes a member, for good or for a while.
+    /// A reader becomes a member, permanently or for a while.
     fn promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
@@ -122,7 +122,7 @@ impl PlanBuilder<'_> {
         self.push(at, Action::Grant { host, for_ms });
     }
 
-    /// A guest's time ends during the run, or in an absence. It may be prolonged before or after that.
+    /// A guest's time ends during the run, or in an absence. It may be extended before or after that.
     fn guest(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let until_ms = if self.rng.random_bool(0.7) { self.any_time() } else { 2 * DAY_MS };
@@ -170,7 +170,7 @@ impl PlanBuilder<'_> {
         self.plan.heal_ms += LASTING_FULL_DISK_MS;
     }
 
-    /// The correct hosts that aren't gone for good, in random order.
+    /// The correct hosts that aren't gone permanently, in random order.
     fn laptops(&mut self) -> Vec<Host> {
         let plan = &*self.plan;
         let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.never_restarted.contains(host);

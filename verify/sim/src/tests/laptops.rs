@@ -1,4 +1,4 @@
-//! The life of laptops: a year of absence, and a mutant for each rule that only such runs can break.
+//! Laptop behaviour: a year of absence, and a mutant for each rule that only such runs can break.
 
 use super::mutants::{killed_by, without_faults};
 use crate::interceptor::Interceptor;
@@ -17,7 +17,7 @@ const ADA: Host = Host(0);
 const BOB: Host = Host(1);
 const CLEO: Host = Host(2);
 
-/// Three hosts on a good network, with these steps. Everything is mended five seconds after the last one.
+/// Three hosts on a good network, with these steps. All faults end five seconds after the last one.
 fn three(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
@@ -79,7 +79,7 @@ fn two_of_three_return_after_a_year_and_converge() {
     assert_eq!(members, [3, 3]);
     assert_eq!(met_waits(&facts), [false, false, true]);
     assert!(outcome.checked["deleted records compared"] > 0);
-    assert!(!outcome.exercised.contains_key("sessions"), "the log was kept for them");
+    assert!(!outcome.exercised.contains_key("transfers"), "the log was kept for them");
     for host in [ADA, BOB, CLEO] {
         assert!(facts.contains(&Fact::Converged { host, lacking: Vec::new() }), "{host}");
     }

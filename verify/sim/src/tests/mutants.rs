@@ -62,7 +62,7 @@ fn busy(seed: u64) -> Plan {
     }
 }
 
-/// The same plan with additional steps.
+/// The plan [`busy`] with additional steps.
 fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
     let mut plan = busy(seed);
     plan.steps.extend(more.iter().map(|(at_ms, action)| Step { at_ms: *at_ms, action: action.clone() }));
@@ -90,7 +90,7 @@ pub(super) fn killed_by<S: Interceptor + 'static>(checker: &str, plans: &[Plan],
         }
         caught.extend(broken.failed.iter().map(|violation| violation.checker));
     }
-    panic!("the mutant lives; only {caught:?} noticed anything");
+    panic!("the mutant survived; only {caught:?} noticed anything");
 }
 
 fn seeds() -> Vec<Plan> {
@@ -147,7 +147,7 @@ fn a_skipped_fsync_of_the_log_is_detected() {
     killed_by("counters", &blackout(), || DiskLies);
 }
 
-/// The same for the disk with the records.
+/// Reports an fsync of DHT records as done without writing.
 struct RecordDiskLies;
 
 impl Interceptor for RecordDiskLies {
@@ -228,7 +228,7 @@ fn a_false_visibility_answer_is_detected() {
     killed_by("tokens", &[with(1, &partitioned), with(2, &partitioned)], || AllIsVisible);
 }
 
-/// Ignores the removals in peers' writes, and never compares whole cells, which would repair that.
+/// Ignores the removals in peers' writes, and never serves a state transfer, which would repair that.
 struct IgnoresRemovals;
 
 impl Interceptor for IgnoresRemovals {
@@ -338,7 +338,7 @@ fn a_decreasing_incarnation_is_detected() {
     killed_by("incarnations", &seeds(), ReportsLate::default);
 }
 
-/// Verifiers always report a refused connection, and the verdict threshold is low.
+/// Indirect probes always report a refused connection, and the verdict threshold is low.
 struct ConvictsEarly;
 
 impl Interceptor for ConvictsEarly {
@@ -375,7 +375,7 @@ fn a_premature_down_verdict_is_detected() {
     killed_by("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || ConvictsEarly);
 }
 
-/// Verifiers always report a sign of life.
+/// Indirect probes always report an ack.
 struct NeverConvicts;
 
 impl Interceptor for NeverConvicts {
@@ -471,7 +471,7 @@ impl Interceptor for HidesItsStalls {
     }
 }
 
-/// The same member stalls twice.
+/// One member stalls twice.
 fn stalls(seed: u64) -> Plan {
     let mut plan = without_faults(seed, 0.0);
     let host = Host(2);
@@ -577,7 +577,7 @@ fn an_accepted_forgery_is_detected() {
     killed_by("authorship", &attacked(HostileRole::Reader, Attack::Forge), || AcceptsAnySignature);
 }
 
-/// Doesn't save the values that whole cells replace.
+/// Doesn't save the values that a state transfer replaces.
 struct SavesNothing;
 
 impl Interceptor for SavesNothing {
@@ -594,7 +594,7 @@ fn an_unsaved_erasure_is_detected() {
     killed_by("erasure", &attacked(HostileRole::Member, Attack::Erase), || SavesNothing);
 }
 
-/// Loses its roll with a restart, and ignores the notices of peers from then on.
+/// Loses its access list with a restart, and ignores the access changes of peers from then on.
 #[derive(Default)]
 struct ForgetsEvictions(BTreeSet<Host>);
 

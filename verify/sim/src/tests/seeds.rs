@@ -8,32 +8,41 @@ const REGRESSIONS: [(u64, &str); 15] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
-    (1438, "a host that leaves while all is mended takes along what only it holds"),
+    (1438, "a host that leaves during healing takes its sole copies with it"),
     (1480, "a node that has just started counts one that has left among the owners"),
     (1675, "a register lost two values in one session, and only the first was saved"),
     (
         2698,
-        "an owner's disk was full; once it has room, its missing records aren't handed over before the others leave",
+        "an owner's disk was full; once it has space, its missing records aren't handed over before the others leave",
     ),
     (2903, "a cell session with a clock that no peer covers any more: its author's disk was lost"),
     (3005, "a lost row, and after it a session whose end covered what the row had done"),
-    (3740, "one of three was cut off; its only verifier's probe is lost just after"),
-    (4352, "a member missed a goodbye, and all others have already forgotten the member that left"),
+    (3740, "one of three was cut off; its only indirect probe is lost just after"),
+    (4352, "a member missed a clean shutdown, and all others have already forgotten the member that left"),
     (5041, "cells in slices of 300 bytes: the run ended before they had to be there, and took them for lost"),
     (7559, "a write to a cell that the disk had damaged before, and then that disk was lost"),
-    (5000272, "a false promise without differing cells covered a write, and its receiver counted as settled"),
-    (5000716, "a hostile write reached correct members only as whole cells, through another hostile member"),
+    (
+        5000272,
+        "a false transfer clock without differing cells covered a write, and its receiver counted as settled",
+    ),
+    (
+        5000716,
+        "a hostile write reached correct members only in a state transfer, through another hostile member",
+    ),
 ];
 
-/// The same for seeds with the life of laptops.
+/// Seeds with laptop behaviour that failed once.
 const LAPTOP_REGRESSIONS: [(u64, &str); 7] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
-    (1416, "the last skip was longer than a tombstone's longest life, and a stray copy was left"),
-    (3222, "a newcomer's inviter stopped for good before it had sent the members"),
-    (3408, "a guest that was down when its time ended is prolonged, and restored from its last record"),
+    (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
+    (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
+    (3408, "a guest that was down when its time ended is extended, and restored from its last record"),
     (3424, "a host that had slept lost its power, and its only peer decided by silence alone"),
     (3481, "a guest whose time is over is refused by all members, and declares them down"),
-    (7001693, "a hostile promise left a returning host unsettled, and its repair waits for five seconds"),
+    (
+        7001693,
+        "a hostile transfer clock left a returning host unsettled, and its repair waits for five seconds",
+    ),
 ];
 
 #[test]
@@ -46,5 +55,5 @@ fn the_first_seeds_and_all_regression_seeds_pass() {
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
         meaningful += usize::from(outcome.is_meaningful());
     }
-    assert!(meaningful >= 8, "only {meaningful} seeds had faults, writes and company");
+    assert!(meaningful >= 8, "only {meaningful} seeds had faults, writes and several hosts");
 }

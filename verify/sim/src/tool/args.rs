@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(HOSTS_MAX)))]
     pub(crate) nodes: Option<u32>,
     /// Packet loss: 5% or 0.05
-    #[arg(long, value_name = "SHARE", value_parser = share)]
+    #[arg(long, value_name = "FRACTION", value_parser = share)]
     pub(crate) loss: Option<f64>,
     /// One partition of this length, with half of the hosts on each side, and no other fault
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -113,7 +113,7 @@ impl Args {
 }
 
 fn share(text: &str) -> Result<f64, String> {
-    let invalid = || format!("`{text}` is not a share: 5% or 0.05 is wanted, and at most 95%");
+    let invalid = || format!("`{text}` is not a fraction; expected 5% or 0.05, at most 95%");
     let share = match text.strip_suffix('%') {
         Some(percent) => percent.trim().parse::<f64>().map_err(|_| invalid())? / 100.0,
         None => text.parse().map_err(|_| invalid())?,
@@ -124,14 +124,14 @@ fn share(text: &str) -> Result<f64, String> {
 /// Parses a time into milliseconds.
 fn time(text: &str) -> Result<u64, String> {
     let parsed: jiff::SignedDuration =
-        text.parse().map_err(|_| format!("`{text}` is not a time: 30s or 5m is wanted"))?;
-    u64::try_from(parsed.as_millis()).map_err(|_| format!("`{text}` lies in the past"))
+        text.parse().map_err(|_| format!("`{text}` is not a duration; expected 30s or 5m"))?;
+    u64::try_from(parsed.as_millis()).map_err(|_| format!("`{text}` is negative"))
 }
 
 /// Parses a duration of at least one second.
 fn duration(text: &str) -> Result<u64, String> {
     match time(text)? {
-        ms if ms < 1_000 => Err(format!("`{text}` is too short: at least 1s is wanted")),
+        ms if ms < 1_000 => Err(format!("`{text}` is too short; expected at least 1s")),
         ms => Ok(ms),
     }
 }

@@ -185,7 +185,7 @@ impl Plots {
         Ok(())
     }
 
-    /// How writes reach all hosts.
+    /// The share of hosts that have a write, over time.
     fn draw_spread(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
         let all = self.propagations.values().flat_map(|(_, arrived)| arrived).copied();
         let longest = all.clone().fold(10.0, f64::max) * 1.2;
@@ -253,7 +253,7 @@ impl Plots {
         if let Some(healed) = self.healed {
             chart.draw_series(LineSeries::new([(healed, 0.0), (healed, rows)], BLACK.stroke_width(2)))?;
             chart.draw_series([Text::new(
-                "all mended",
+                "healed",
                 (healed - end * 0.1, rows * 0.97),
                 ("sans-serif", 13),
             )])?;

@@ -19,7 +19,7 @@ pub(crate) struct SeedResult {
 /// Runs the seeds and prints a summary. Returns whether all passed.
 pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
     if seeds == 0 {
-        return Err("no seeds: at least one is wanted".to_owned());
+        return Err("no seeds to run; expected at least 1".to_owned());
     }
     let threads =
         args.threads.or_else(|| std::thread::available_parallelism().ok().map(usize::from)).unwrap_or(1);

@@ -17,11 +17,11 @@ use rand::RngExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a client waits for acknowledgements of other members.
+/// A client's timeout for acknowledgements of other members.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client waits for the owners of a record.
+/// A client's timeout for a DHT operation or a token.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a final read waits: lossy streams may need several retries.
+/// Timeout of a final read: lossy streams may need several retries.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Fraction of writes whose token a client then awaits at another node.
 const AWAITED_TOKEN_SHARE: f64 = 0.2;
@@ -50,7 +50,7 @@ impl World {
             }
         }
         if ops.is_empty() {
-            return self.count("clients_without_work");
+            return self.count("writes_without_ops");
         }
         self.submit_write(host, number, ops, wait);
     }
@@ -101,7 +101,7 @@ impl World {
             }
             (OpenRequest::Await { request, token }, Reply::Visible(Some(is_reported))) => {
                 let holds = holds(node, &token);
-                self.count(if is_reported { "tokens_honoured" } else { "tokens_late" });
+                self.count(if is_reported { "tokens_visible" } else { "tokens_late" });
                 self.observe(Fact::TokenAwaited { host, request, is_reported, holds });
             }
             (OpenRequest::Put(request), Reply::Dht(reply)) => {
@@ -245,7 +245,7 @@ pub(crate) fn elements(record: &chinwag_dht::Record) -> Vec<Value> {
     }
 }
 
-/// The operation for a wish at this node; `None` if there is nothing to delete, remove or reset.
+/// The concrete form of a planned operation at this node; `None` if there is nothing to delete, remove or reset.
 fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<Op> {
     let replica = node.gossip().replica();
     Some(match planned {

@@ -1,6 +1,6 @@
 //! The contents of a host's disk, and its damage.
 //!
-//! The disk behaves as the daemon's two stores promise: a batch is written completely or not at all, and damaged rows
+//! The disk behaves as the daemon's two stores guarantee: a batch is written completely or not at all, and damaged rows
 //! are recognised. A batch in progress during a power cut may or may not be written; the world draws which.
 
 use crate::observation::{Damage, Host};
@@ -25,13 +25,13 @@ pub(crate) struct Disk {
     covered: Clock,
     /// The hosts that were ever stored as members, or that all hosts knew when this one joined.
     pub(crate) known_members: BTreeSet<Host>,
-    /// The clock of a running transfer of whole cells.
+    /// The clock of a running state transfer.
     promised: Clock,
     /// Keys whose cells are damaged.
     damaged: BTreeSet<Key>,
     /// The newest generation opened on it.
     pub(crate) generation: Option<Generation>,
-    /// The members and the roll.
+    /// The members and the access list.
     pub(crate) members: Arc<StoredMembers>,
     /// The index of records.
     pub(crate) records: BTreeMap<Id, IndexEntry>,

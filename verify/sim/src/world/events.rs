@@ -20,7 +20,7 @@ impl World {
             Event::Membership(event) => self.membership_event(host, event),
             Event::Gossip(event) => self.gossip_event(host, event, node),
             Event::Dht(event) => self.dht_event(&event),
-            Event::FrameRefused { .. } => self.count("frames_not_understood"),
+            Event::FrameRefused { .. } => self.count("frames_refused"),
         }
     }
 
@@ -148,9 +148,9 @@ impl World {
             E::EntryRefused { .. } => self.count("entries_refused"),
             E::MessageRefused { .. } => self.count("messages_refused"),
             E::TransferProgress { .. } | E::VisibilityChanged { .. } => {}
-            E::TransferDone { .. } => self.count("sessions"),
+            E::TransferDone { .. } => self.count("transfers"),
             E::CellsLost { .. } => self.count("cells_lost"),
-            E::Replaced { .. } => self.count("sessions_that_deleted"),
+            E::Replaced { .. } => self.count("transfers_that_deleted"),
             E::TransferRefused { .. } => self.count("cells_refused"),
             E::Forked { .. } => self.count("forks"),
             E::Skipped { .. } => self.count("skips"),

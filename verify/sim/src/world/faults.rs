@@ -363,7 +363,7 @@ impl World {
         LostWrite { key: entry.key.clone(), value, request: self.written.get(&entry.dot).copied() }
     }
 
-    /// Ends all faults: mends cuts, ends pauses, repairs disks, and starts the processes that are to return.
+    /// Ends all faults: restores links, ends pauses, repairs disks, and starts the processes that are to return.
     pub(crate) fn heal(&mut self) {
         self.restore_all();
         self.network.loss = self.plan.network.loss;
@@ -385,7 +385,7 @@ impl World {
         self.queue.put(self.now, SimEvent::CheckProgress);
     }
 
-    /// Starts the process of a host after the faults, unless the host is gone for good.
+    /// Starts the process of a host after the faults, unless the host is gone permanently.
     pub(super) fn restart_or_abandon(&mut self, host: Host) {
         if self.plan.never_restarted.contains(&host) || self.is_retired(host) {
             self.abandon_host(host);

@@ -20,12 +20,12 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 const MESH_TIMEOUT: Duration = Duration::from_secs(240);
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
+/// The time for which a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
 /// its own clock).
 const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
-/// Longer than every ttl and than a tombstone's usual life. With the absences of a run it stays below a tombstone's longest life.
+/// Longer than every ttl and than a tombstone's usual retention. With the absences of a run it stays below a tombstone's longest retention.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// How long equal states are watched after that year, in which expired values are deleted.
+/// The time for which equal states are watched after that year, in which expired values are deleted.
 const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
 const READERS: usize = 3;
@@ -35,7 +35,7 @@ const READERS: usize = 3;
 pub(crate) enum Stage {
     /// Clients and faults are active.
     Faults,
-    /// Everything is mended; the nodes connect.
+    /// All faults have ended; the nodes connect.
     Mesh,
     /// All are connected; their states converge.
     Converge,

@@ -29,10 +29,10 @@ struct Hostile {
     host: Host,
     attacks: Vec<Attack>,
     rng: ChaCha8Rng,
-    /// The writes that it has received, by key, and the newest one of each process life.
+    /// The writes that it has received, by key, and the newest one of each generation.
     dots: BTreeMap<Key, Dots>,
     clock: Clock,
-    /// The number of its last write, and of its last question.
+    /// The number of its last write, and of its last request.
     last: u64,
 }
 
@@ -107,7 +107,7 @@ impl Hostile {
         outputs
     }
 
-    /// What it sends instead of its node's message.
+    /// The message to send instead of its node's; `None` drops it.
     fn change(&mut self, mut message: Message) -> Option<Message> {
         let is_likely = self.rng.random_bool(0.5);
         let overclaims = self.has(Attack::Overclaim) && self.rng.random_bool(0.2);
@@ -168,7 +168,7 @@ impl Hostile {
             Attack::Invent => {
                 let invented = Keypair::from_secret([100 + self.rng.random_range(0..4); 32]);
                 let author = if self.rng.random_bool(0.5) { own } else { invented };
-                // Each run is short, and every clock has every process life for ever.
+                // Each run is short, and every clock has every generation for ever.
                 let generation = Generation::new(self.rng.random_range(1..9));
                 let dot = Dot::new(ReplicaId { node: author.id(), generation }, self.last);
                 vec![relay(self.entry(dot).into_iter().map(|entry| signed(&author, entry)).collect())]
@@ -233,7 +233,7 @@ pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
     }
 }
 
-/// What hostile members have written and removed, for the checkers.
+/// Tracks the writes and removals of hostile members, for the checkers.
 impl World {
     /// The machines of correct members.
     pub(crate) fn honest(&self) -> impl Iterator<Item = &Machine> {
@@ -258,7 +258,7 @@ impl World {
         }
     }
 
-    /// A hostile write that only hostile members have stored still reaches the others, as part of whole cells.
+    /// A hostile write that only hostile members have stored still reaches the others, in a state transfer.
     fn archive_hostile_writes(&mut self, host: Host, rows: &[Row]) {
         for entry in entries(rows) {
             let author = self.host_of(&entry.dot.replica.node);
@@ -317,7 +317,7 @@ impl World {
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
-    /// Values that whole cells are about to take away here, and that are saved before. Their loss is excused only if a
+    /// Tracks the values that a state transfer is about to remove here, and that are saved first. Their loss is exempt only if a
     /// hostile member may write.
     pub(crate) fn track_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
@@ -394,6 +394,10 @@ mod tests {
             world.observed().filter(|seen| matches!(seen.fact, Fact::WriteRequested { .. })).count()
         };
         assert_eq!(requests_after_write_of(Host(1)), 1);
-        assert_eq!(requests_after_write_of(Host(3)), 0, "a write in a correct member's name has no excuse");
+        assert_eq!(
+            requests_after_write_of(Host(3)),
+            0,
+            "a write in a correct member's name has no exemption"
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! A dial is retried like a TCP SYN and fails after five seconds. It is answered by the other host's process, after
 //! handshakes and admission, or, if the process is dead, by its kernel, which refuses over TCP and is silent over QUIC.
 //! A node is informed of the first connection to a peer and of the end of the last one. A connection to another
-//! *process life* of a peer ends those to the earlier one.
+//! process of a peer ends those to the earlier one.
 
 use super::World;
 use super::machine::{Link, ProcessState};

@@ -32,7 +32,7 @@ pub(crate) struct Link {
     pub(crate) connection: ConnectionId,
     /// Which end of the connection this host is.
     pub(crate) end: u8,
-    /// The process life at the other end.
+    /// The process at the other end.
     pub(crate) peer_process: ProcessId,
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn root() -> Keypair {
 /// The host that founds the overlay and has an admin's grant.
 pub(crate) const FOUNDER: Host = Host(0);
 
-/// The key of a host, for all its process lives.
+/// The key of a host, for all its processes.
 pub(crate) fn keypair(host: Host) -> Keypair {
     let mut secret = [7; 32];
     secret[..4].copy_from_slice(&host.0.to_le_bytes());

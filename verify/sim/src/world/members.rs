@@ -1,6 +1,6 @@
 //! Changes of the membership: joins, grants, evictions and leaves.
 //!
-//! The founder signs grants and evictions. Each host refuses removed nodes by its node's roll, as the daemon's admission does.
+//! The founder signs grants and evictions. Each host refuses removed nodes by its node's access list, as the daemon's admission does.
 
 use super::World;
 use super::machine::{FOUNDER, OpenRequest, grant_by_founder};
@@ -51,7 +51,7 @@ impl World {
         self.feed(host, chinwag_membership::Input::Seed { peer, addresses });
     }
 
-    /// Whether a host has to stop for good when everything is mended.
+    /// Whether a host has to stop permanently at healing.
     pub(super) fn is_retired(&self, host: Host) -> bool {
         let is_extended = self.plan.seed.is_multiple_of(2) && !self.plan.never_restarted.contains(&FOUNDER);
         self.plan.is_hostile(host)
@@ -59,7 +59,7 @@ impl World {
             || self.plan.laptops.is_guest(host) && !is_extended
     }
 
-    /// What an admin does once everything is mended: makes guests and readers members, evicts retired hosts, and in every second
+    /// The admin's tasks at healing: makes guests and readers members, evicts retired hosts, and in every second
     /// run also those that are gone, and invites hosts whose inviter has sent no list of members.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// Erases the disk of a host that has left. An unforced leave excuses no loss, unless the member that took over may have
+    /// Erases the disk of a host that has left. An unforced leave exempts no loss, unless the member that took over may have
     /// lied, or lost its disk meanwhile.
     pub(super) fn erase(&mut self, host: Host, leaving: Leaving) {
         if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
@@ -148,13 +148,13 @@ impl World {
         self.node(host).is_some_and(|node| node.membership().access_list().rights(grant, wall).is_err())
     }
 
-    /// Whether the roll of the process on `host` has a removal of `peer`.
+    /// Whether the access list of the process on `host` has a removal of `peer`.
     pub(super) fn knows_removal(&self, host: Host, peer: Host) -> bool {
         let grant = &self.machines[peer.index()].grant;
         self.node(host).is_some_and(|node| !node.membership().access_list().admits(grant))
     }
 
-    /// Reports the evictions in a host's roll, and closes its connections to these nodes.
+    /// Reports the evictions in a host's access list, and closes its connections to these nodes.
     pub(super) fn apply_access_list(&mut self, host: Host, roll: &AccessList) {
         for about in self.hosts() {
             if !access_list.admits(&self.machines[about.index()].grant) {

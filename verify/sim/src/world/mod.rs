@@ -98,7 +98,7 @@ pub type Tally = BTreeMap<&'static str, u64>;
 
 /// Timers of a real process are a little late.
 const LATE_US: std::ops::Range<u64> = 50..1_000;
-/// How often a node receives the wall-clock time.
+/// Interval at which a node receives the wall-clock time.
 const WALL_EVERY: Duration = Duration::from_secs(1);
 
 impl World {
@@ -359,7 +359,7 @@ impl World {
                 if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
-                        // It was being shut down when everything was mended.
+                        // It was being shut down at healing.
                         self.restart_or_abandon(host);
                         self.run_admin_tasks();
                     }
@@ -584,7 +584,7 @@ impl World {
         self.queue.put(at, SimEvent::Tick(host, machine.process));
     }
 
-    /// The number of a new process life.
+    /// The number of a new process.
     pub(crate) fn next_process_id(&mut self) -> ProcessId {
         self.processes += 1;
         self.processes

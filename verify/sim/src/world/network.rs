@@ -40,7 +40,7 @@ const OVERHEAD_BYTES: u64 = 60;
 pub(crate) struct Connection {
     /// Its two ends; the first one dialled.
     pub(crate) hosts: [Host; 2],
-    /// The process lives that it connects.
+    /// The processes that it connects.
     pub(crate) processes: [ProcessId; 2],
     /// One direction for each end.
     directions: [Direction; 2],
@@ -264,7 +264,7 @@ impl World {
         self.traffic.blocked += u64::from(is_cut);
         if self.is_traced() && (is_cut || is_lost) {
             let kind = crate::trace::frame_kind(lane, &bytes).unwrap_or("frame");
-            let how = if is_cut { "meets a cut" } else { "is lost" };
+            let how = if is_cut { "is blocked by a cut" } else { "is lost" };
             self.trace(LineKind::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
         }
         let now = self.now;

@@ -1,4 +1,4 @@
-//! What is true of all members, whether they run or not, at the moment when a node reports a count.
+//! The oracle: compares a node's reports with the actual disks and states of all members, whether they run or not.
 
 use super::World;
 use crate::observation::{Fact, Host, Request};

@@ -7,7 +7,7 @@ use chinwag_dht::{Change, Id, LoadId};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DialFailure, DisconnectCause};
 
-/// The number of a process life, over all hosts of a run.
+/// The number of a process, unique over all hosts of a run.
 pub(crate) type ProcessId = u32;
 /// The number of a connection.
 pub(crate) type ConnectionId = u32;
