@@ -8,8 +8,8 @@
 //! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //!
-//! `cargo test -p chinwag-model -- --nocapture` takes a minute and prints the number of states; `-- --ignored
-//! --nocapture` tries longer runs, for four more minutes.
+//! Plain `cargo test` checks one small configuration and one mutant of each model. `cargo test-slow` checks all of them;
+//! `--nocapture` prints the numbers of states and the counterexamples.
 //!
 //! Each model takes its rules as a parameter. For each important rule there is a *mutant* with an error in that rule,
 //! for which the checker must find a violation of a named property. The correct rules pass in the same run.

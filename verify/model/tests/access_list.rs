@@ -9,6 +9,12 @@ fn counterexample(rule: Rule, property: &str) -> String {
 }
 
 #[test]
+fn the_eviction_rule_holds_for_all_sets_of_three_changes() {
+    assert!(check(Rule::Correct, 2).unwrap() > 1_000);
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_eviction_rule_holds_for_all_sets_of_six_changes() {
     let sets =
         check(Rule::Correct, 5).unwrap_or_else(|(property, set)| panic!("`{property}` breaks: {set:?}"));
@@ -17,6 +23,7 @@ fn the_eviction_rule_holds_for_all_sets_of_six_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn admins_of_equal_rank_do_not_evict_each_other() {
     println!("{}", counterexample(Rule::EqualsEvict, RANK_IS_RESPECTED));
 }
@@ -27,16 +34,19 @@ fn an_evicted_admin_admits_no_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_eviction_makes_no_entry_invalid() {
     println!("{}", counterexample(Rule::RightsEnd, RIGHTS_GROW));
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_admin_cannot_evict_a_higher_admin() {
     println!("{}", counterexample(Rule::AnyoneEvicts, RANK_IS_RESPECTED));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_grant_does_not_readmit_an_evicted_node() {
     println!("{}", counterexample(Rule::GrantsReturn, EVICTION_IS_FINAL));
 }

@@ -62,6 +62,12 @@ fn counterexample(rules: impl Rules, bounds: Bounds, property: &'static str) -> 
 }
 
 #[test]
+fn state_transfer_is_correct_from_one_writer_to_one_receiver() {
+    println!("one way: {}", explore(Replicas::new(Correct, ONE_WAY), 20));
+}
+
+#[test]
+#[ignore = "slow"]
 fn state_transfer_has_the_effect_of_entries() {
     println!("set: {}", explore(Replicas::new(Correct, SET), 9_000));
     println!("register: {}", explore(Replicas::new(Correct, REGISTER), 9_000));
@@ -71,80 +77,89 @@ fn state_transfer_has_the_effect_of_entries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn state_transfer_is_correct_in_consecutive_sessions() {
     println!("sessions: {}", explore(Replicas::new(Correct, SESSIONS), 20_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn state_transfer_is_correct_across_a_restart() {
     println!("restart: {}", explore(Replicas::new(Correct, RESTART), 30_000));
     println!("two keys and restart: {}", explore(Replicas::new(Correct, KEYS_RESTART), 30_000));
 }
 
 #[test]
-#[ignore = "it takes ten seconds; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn state_transfer_is_correct_for_three_counter_writes() {
     println!("longer counter: {}", explore(Replicas::new(Correct, COUNTER_LONGER), 60_000));
 }
 
 #[test]
-#[ignore = "it takes a minute; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn state_transfer_is_correct_for_three_set_writes() {
     println!("longer set: {}", explore(Replicas::new(Correct, SET_LONGER), 450_000));
 }
 
 #[test]
-#[ignore = "it takes a quarter of a minute; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn state_transfer_is_correct_across_a_restart_of_any_replica() {
     println!("longer restart: {}", explore(Replicas::new(Correct, RESTART_LONGER), 250_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropping_counter_floors_restores_no_increment() {
     println!("drops: {}", explore(Replicas::new(Correct, DROPS), 10_000));
     println!("drops and restart: {}", explore(Replicas::new(Correct, DROPS_RESTART), 30_000));
 }
 
 #[test]
-#[ignore = "it takes a quarter of a minute; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn dropping_counter_floors_restores_no_increment_in_three_writes() {
     println!("longer drops: {}", explore(Replicas::new(Correct, DROPS_LONGER), 130_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn accepting_covered_entries_during_a_transfer_resurrects_a_value() {
     println!("{}", counterexample(AcceptsCoveredEntries, ONE_WAY, NO_RESURRECTION));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_without_pending_removals_resurrects_a_value() {
     let bounds = Bounds { receivers: &[2], ..ONE_WAY };
     println!("{}", counterexample(ContextWithoutPendingRemovals, bounds, NO_RESURRECTION));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_without_counter_floors_gives_a_wrong_total() {
     let bounds = Bounds { writers: &[0], receivers: &[2], ..DROPS };
     println!("{}", counterexample(ContextWithoutFloors, bounds, EXACT));
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_values_outside_a_slice_loses_them() {
     println!("{}", counterexample(AbsenceCountsEverywhere, ONE_WAY_KEYS, NO_LOST_VALUE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn extending_the_clock_before_the_last_slice_loses_a_value() {
     println!("{}", counterexample(CoveredTooEarly, ONE_WAY_KEYS, NO_LOST_VALUE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn slices_from_a_replica_that_is_behind_lose_a_value() {
     println!("{}", counterexample(AnyReplicaSendsSlices, ONE_WAY, NO_LOST_VALUE));
 }
 
 #[test]
-#[ignore = "it takes a quarter of a minute; a shorter one finds the same mutant by what its disk makes"]
+#[ignore = "slow"]
 fn resuming_an_abandoned_transfer_resurrects_a_value() {
     let bounds = Bounds { ops: &[ClientOp::Set], writes: 3, breaks: 1, restarts: 1, ..ONE_WAY_KEYS };
     println!("{}", counterexample(AbandonIsNotLogged, bounds, NO_RESURRECTION));
@@ -156,24 +171,28 @@ fn not_logging_an_abandoned_transfer_breaks_recovery() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropping_floors_with_increments_in_flight_gives_a_wrong_total() {
     let bounds = Bounds { sessions: 0, breaks: 0, ..DROPS };
     println!("{}", counterexample(DropsFloorsWithIncrementsInFlight, bounds, EXACT));
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropping_the_floor_of_an_open_run_gives_a_wrong_total() {
     let bounds = Bounds { sessions: 0, breaks: 0, writes: 3, writers: &[0, 1], ..DROPS };
     println!("{}", counterexample(DropsFloorsOfOpenRuns, bounds, EXACT));
 }
 
 #[test]
+#[ignore = "slow"]
 fn omitting_floors_without_runs_gives_a_wrong_total() {
     let bounds = Bounds { writes: 3, writers: &[0, 1], receivers: &[2], breaks: 0, ..COUNTER };
     println!("{}", counterexample(OmitsFloorsWithoutRuns, bounds, EXACT));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_clock_without_gaps_loses_a_value() {
     println!("{}", counterexample(ContextWithoutGaps, ONE_WAY_KEYS, NO_LOST_VALUE));
 }

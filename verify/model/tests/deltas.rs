@@ -46,6 +46,12 @@ fn counterexample(rules: impl Rules, bounds: Bounds, property: &'static str) -> 
 }
 
 #[test]
+fn the_delta_rule_holds_for_two_writes_to_a_set() {
+    println!("short set: {}", explore(Replicas::new(Correct, Bounds { writes: 2, ..SET }), 20));
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_delta_rule_holds_for_durable_writes() {
     println!("set: {}", explore(Replicas::new(Correct, SET), 8_000));
     println!("register: {}", explore(Replicas::new(Correct, REGISTER), 5_000));
@@ -54,23 +60,25 @@ fn the_delta_rule_holds_for_durable_writes() {
 }
 
 #[test]
-#[ignore = "it takes some ten seconds; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn the_delta_rule_holds_for_a_longer_history_of_a_register() {
     println!("longer register: {}", explore(Replicas::new(Correct, REGISTER_LONGER), 30_000));
 }
 
 #[test]
-#[ignore = "it takes half a minute; the shorter ones find the same mutants"]
+#[ignore = "slow"]
 fn the_delta_rule_holds_for_a_longer_history_of_a_set() {
     println!("longer set: {}", explore(Replicas::new(Correct, SET_LONGER), 110_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_delta_rule_holds_for_staged_entries() {
     println!("staged: {}", explore(Replicas::new(Correct, STAGED), 70_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_delta_rule_holds_across_restarts() {
     println!("crash: {}", explore(Replicas::new(Correct, CRASH), 2_000));
     println!("counter and crash: {}", explore(Replicas::new(Correct, COUNTER_CRASH), 1_700));
@@ -78,31 +86,37 @@ fn the_delta_rule_holds_across_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clock_without_gaps_covers_missing_entries() {
     println!("{}", counterexample(ClockWithoutGaps, SET, COVERED));
 }
 
 #[test]
+#[ignore = "slow"]
 fn covering_a_removed_dot_before_its_entry_resurrects_a_value() {
     println!("{}", counterexample(RemovedIsCovered, REGISTER, NO_RESURRECTION));
 }
 
 #[test]
+#[ignore = "slow"]
 fn forgetting_an_early_removal_makes_replicas_differ() {
     println!("{}", counterexample(ForgetsPendingRemovals, SET, EQUAL));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ignoring_removals_resurrects_a_value() {
     println!("{}", counterexample(RemovalsAreIgnored, SET, NO_RESURRECTION));
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_unseen_values_loses_a_concurrent_add() {
     println!("{}", counterexample(RemovesUnseenValues, SET, NO_LOST_VALUE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn sending_staged_entries_reuses_a_dot() {
     println!("{}", counterexample(StagedIsSent, STAGED, DOTS_ARE_UNIQUE));
 }
@@ -113,21 +127,25 @@ fn covering_staged_entries_makes_the_clock_wrong() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reusing_a_generation_reuses_a_dot() {
     println!("{}", counterexample(GenerationIsKept, CRASH, DOTS_ARE_UNIQUE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn reusing_a_generation_makes_a_replica_refuse_its_own_writes() {
     println!("{}", counterexample(GenerationIsKept, CRASH, NOTHING_REFUSED));
 }
 
 #[test]
+#[ignore = "slow"]
 fn counting_duplicates_gives_a_wrong_total() {
     println!("{}", counterexample(DuplicatesCount, COUNTER, EXACT));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ordering_by_timestamp_shows_a_replaced_value() {
     println!("{}", counterexample(TimestampWins, REGISTER, REPLACED));
 }

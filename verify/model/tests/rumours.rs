@@ -17,16 +17,25 @@ fn counterexample(rules: impl Rules, property: &'static str) -> String {
 }
 
 #[test]
+fn the_update_rules_hold_for_one_accusation() {
+    let bounds = Bounds { accusations: 1, ..ONE_GENERATION };
+    println!("one accusation: {}", explore(Overlay::new(Correct, bounds), 20));
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_update_rules_hold_within_one_generation() {
     println!("one generation: {}", explore(Overlay::new(Correct, ONE_GENERATION), 10_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_update_rules_hold_across_a_restart() {
     println!("two generations: {}", explore(Overlay::new(Correct, TWO_GENERATIONS), 15_000));
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_update_rules_hold_across_a_restart_with_two_accusations() {
     println!(
         "two generations, two accusations: {}",
@@ -35,6 +44,7 @@ fn the_update_rules_hold_across_a_restart_with_two_accusations() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn alive_does_not_override_suspect() {
     println!("{}", counterexample(AliveOverridesSuspect, MONOTONIC));
 }
@@ -45,41 +55,49 @@ fn unchecked_signatures_let_a_forger_raise_the_incarnation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_subject_refutes() {
     println!("{}", counterexample(AnyoneRefutes, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
+#[ignore = "slow"]
 fn refuting_with_the_accused_incarnation_leaves_the_member_accused() {
     println!("{}", counterexample(SameIncarnationRefutes, RUNNING_ENDS_ALIVE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn accepting_a_claim_about_a_future_incarnation_is_detected() {
     println!("{}", counterexample(AcceptsFutureClaims, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
+#[ignore = "slow"]
 fn accepting_a_claim_about_an_old_incarnation_is_detected() {
     println!("{}", counterexample(AcceptsOldClaims, MONOTONIC));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ignoring_down_after_suspect_makes_observers_disagree() {
     println!("{}", refute(Overlay::new(FirstAccusationStays, ONE_GENERATION), AGREE));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_suspicion_does_not_override_a_clean_stop() {
     println!("{}", counterexample(SuspectOverridesStopped, STAY_DEAD));
 }
 
 #[test]
+#[ignore = "slow"]
 fn refuting_a_future_incarnation_inflates_the_incarnation() {
     println!("{}", counterexample(RefutesFutureIncarnations, INCARNATION_BOUNDED));
 }
 
 #[test]
+#[ignore = "slow"]
 fn reusing_a_generation_leaves_a_restarted_member_down() {
     println!("{}", counterexample(GenerationIsKept, RUNNING_ENDS_ALIVE));
 }

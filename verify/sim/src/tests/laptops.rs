@@ -71,6 +71,7 @@ fn met_waits(facts: &[Fact]) -> Vec<bool> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_of_three_return_after_a_year_and_converge() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Start { host, damage: None })));
@@ -86,6 +87,7 @@ fn two_of_three_return_after_a_year_and_converge() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_of_three_are_evicted_after_a_year() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Evict { host })));
@@ -116,6 +118,7 @@ fn alone(wait: WaitFor) -> [Plan; 1] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wait_that_ignores_stopped_members_is_detected() {
     killed_by("counts", &alone(WaitFor::Majority), || WaitsForOnline);
     killed_by("counts", &alone(WaitFor::All), || WaitsForOnline);
@@ -153,6 +156,7 @@ impl Interceptor for OtherTtl {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_early_or_missing_expiry_is_detected() {
     let by_ms = 400 * DAY_MS as i64;
     let plans = [three([
@@ -198,6 +202,7 @@ impl Interceptor for HidesDifferences {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unreported_difference_is_detected() {
     let plan = three([
         (5_000, Action::FullDisk { host: CLEO }),

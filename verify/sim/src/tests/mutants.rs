@@ -141,6 +141,7 @@ fn blackout() -> Vec<Plan> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_skipped_fsync_of_the_log_is_detected() {
     killed_by("acknowledged", &blackout(), || DiskLies);
     killed_by("set-full", &blackout(), || DiskLies);
@@ -160,6 +161,7 @@ impl Interceptor for RecordDiskLies {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_skipped_fsync_of_dht_records_is_detected() {
     killed_by("records", &blackout(), || RecordDiskLies);
 }
@@ -199,6 +201,7 @@ impl Interceptor for AcksOnArrival {
 
 /// A burst of writes with a wait for a majority, and slow disks: many entries have arrived but aren't durable.
 #[test]
+#[ignore = "slow"]
 fn a_premature_acknowledgement_is_detected() {
     let write = || Action::Write { host: Host(5), ops: vec![PlannedOp::Add(7)], wait: WaitFor::Majority };
     let mut more: Vec<(u64, Action)> = (0..200).map(|n| (10_000 + 5 * n, write())).collect();
@@ -222,6 +225,7 @@ impl Interceptor for AllIsVisible {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_false_visibility_answer_is_detected() {
     let side = vec![Host(0), Host(1), Host(2)];
     let partitioned = [(9_000, Action::Partition { side }), (24_000, Action::RestoreAll)];
@@ -253,6 +257,7 @@ impl Interceptor for IgnoresRemovals {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ignored_removals_are_detected() {
     killed_by("resurrection", &seeds(), || IgnoresRemovals);
 }
@@ -272,6 +277,7 @@ impl Interceptor for NoAntiEntropy {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_anti_entropy_replicas_stay_different() {
     killed_by("convergence", &seeds(), || NoAntiEntropy);
 }
@@ -293,6 +299,7 @@ impl Interceptor for CountsTwice {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_duplicate_increment_is_detected() {
     killed_by("counters", &seeds(), || CountsTwice);
 }
@@ -312,6 +319,7 @@ impl Interceptor for OneGeneration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reused_dot_is_detected() {
     killed_by("set-full", &seeds(), OneGeneration::default);
 }
@@ -334,6 +342,7 @@ impl Interceptor for ReportsLate {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_decreasing_incarnation_is_detected() {
     killed_by("incarnations", &seeds(), ReportsLate::default);
 }
@@ -371,6 +380,7 @@ pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_premature_down_verdict_is_detected() {
     killed_by("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || ConvictsEarly);
 }
@@ -393,6 +403,7 @@ fn crash(seed: u64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_undetected_crash_is_reported() {
     killed_by("crash-known", &[crash(1), crash(2)], || NeverConvicts);
 }
@@ -437,6 +448,7 @@ fn one_broken_link(seed: u64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_verdict_without_nacks_is_detected() {
     killed_by("false-death", &[one_broken_link(1), one_broken_link(2)], ConvictsAlone::default);
 }
@@ -484,6 +496,7 @@ fn stalls(seed: u64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hidden_stall_is_detected() {
     killed_by("false-death", &[stalls(1), stalls(2)], || HidesItsStalls);
 }
@@ -521,6 +534,7 @@ fn partitioned(seed: u64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_redials_are_detected() {
     killed_by("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
 }
@@ -538,6 +552,7 @@ impl Interceptor for TooLong {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_oversized_frame_is_detected() {
     killed_by("bounds", &seeds()[..1], || TooLong);
 }
@@ -573,6 +588,7 @@ impl Interceptor for AcceptsAnySignature {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_accepted_forgery_is_detected() {
     killed_by("authorship", &attacked(HostileRole::Reader, Attack::Forge), || AcceptsAnySignature);
 }
@@ -590,6 +606,7 @@ impl Interceptor for SavesNothing {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unsaved_erasure_is_detected() {
     killed_by("erasure", &attacked(HostileRole::Member, Attack::Erase), || SavesNothing);
 }
@@ -614,6 +631,7 @@ impl Interceptor for ForgetsEvictions {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forgotten_eviction_is_detected() {
     killed_by("eviction", &attacked(HostileRole::Member, Attack::Write), ForgetsEvictions::default);
 }

@@ -1,4 +1,4 @@
-//! Seeds of every test run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
+//! The seeds that the tests run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
 
 use crate::run::run;
 use crate::swarm::{Overrides, draw};
@@ -46,6 +46,21 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 7] = [
 ];
 
 #[test]
+fn a_small_overlay_with_faults_passes_all_checkers() {
+    let small = Overrides {
+        hosts: Some(3),
+        writes: Some(20),
+        partition_ms: Some(3_000),
+        duration_ms: Some(8_000),
+        ..Overrides::default()
+    };
+    let outcome = run(&draw(1, &small));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert!(outcome.is_meaningful());
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_first_seeds_and_all_regression_seeds_pass() {
     let regressions = REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(false)));
     let regressions = regressions.chain(LAPTOP_REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(true))));
