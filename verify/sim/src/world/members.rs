@@ -138,8 +138,8 @@ impl World {
         // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
         let first = until.map(|_| self.machines[host.index()].grant.clone());
         let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
-        let notices = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
-        self.feed(FOUNDER, chinwag_membership::Input::Notices(notices));
+        let access_changes = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
+        self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(access_changes));
     }
 
     /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
@@ -155,7 +155,7 @@ impl World {
     }
 
     /// Reports the evictions in a host's access list, and closes its connections to these nodes.
-    pub(super) fn apply_access_list(&mut self, host: Host, roll: &AccessList) {
+    pub(super) fn apply_access_list(&mut self, host: Host, access_list: &AccessList) {
         for about in self.hosts() {
             if !access_list.admits(&self.machines[about.index()].grant) {
                 self.observe(Fact::Evicted { host, about });

@@ -625,7 +625,7 @@ impl World {
                 let at = self.now + self.fsync(host);
                 self.queue.put(at, SimEvent::MembersStored { host, process, serial });
             }
-            Output::AccessChanged(_) => self.apply_access_list(host, node.membership().roll()),
+            Output::AccessChanged(_) => self.apply_access_list(host, node.membership().access_list()),
             Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
             Output::ShutdownReady => {
