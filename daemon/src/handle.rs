@@ -86,7 +86,7 @@ impl Handle {
     }
 
     /// The sink for the events of the process.
-    pub(crate) fn log(&self) -> &EventSink {
+    pub(crate) fn event_sink(&self) -> &EventSink {
         self.state.events()
     }
 
@@ -282,7 +282,7 @@ impl Handle {
 
     /// Notifies the other members, and closes the store. The node stays a member.
     pub async fn stop(self) {
-        // If a client has made it leave and the archive fails, the next start reports that it has left.
+        // If archiving fails after a client's leave request, the next start reports that the node has left.
         let _ = self.end(StopMode::Stop).await;
     }
 
@@ -308,10 +308,10 @@ impl Handle {
         }
     }
 
-    /// Ends the daemon. It fails only if the daemon has left its overlay and its data can't be archived.
+    /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be archived.
     pub(crate) async fn end(self, ending: StopMode) -> Result<(), Failure> {
         self.tasks.shutdown().await;
-        // The API has ended, and closing the engine takes a moment.
+        // Unlist the daemon first: its API has already stopped, and closing the engine takes a moment.
         self.state.registration().withdraw();
         let engine = self.state.take_engine().await;
         let mut left = None;

@@ -10,7 +10,9 @@ use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
-use chinwag_base::{AccessChange, Grant, Name, NodeId, OverlayId, Removal, Role, RootCode, RootCodeError};
+use chinwag_base::{
+    AccessChange, AccessList, Grant, Name, NodeId, OverlayId, Removal, Role, RootCode, RootCodeError,
+};
 use chinwag_membership::Input;
 use chinwag_os::clock;
 use std::collections::BTreeSet;
@@ -37,11 +39,11 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     }
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
-    let (access_changes, renewed) =
+    let (changes, renewed) =
         sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
     let started = Instant::now();
     if !dry_run {
-        engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
+        engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
     }
     let (informed, connected) = loop {
         let (informed, connected) = count_acks(&engine, id).await?;
@@ -100,46 +102,18 @@ fn sign_changes(
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
 ) -> Result<(Vec<Arc<AccessChange>>, Vec<Renewed>), Failure> {
-    let (now, me) = (clock::wall(), engine.keypair());
-    let own = engine.authorizer().grant();
-    let known = members.iter().find(|(_, grant)| grant.node() == id);
-    let label = known.map_or_else(
-        || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
-        |(name, _)| name.clone(),
-    );
-    let eviction = match root {
-        Some(RootCode(root)) => Removal::by_root(root, id, label, now),
-        None => Removal::by_admin(me, own.clone(), id, label, now).map_err(|why| {
-            let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
-            not_admin(engine, overlay, why).hint(with_code)
-        })?,
-    };
+    let (me, own) = (engine.keypair(), engine.authorizer().grant());
     let before = engine.authorizer().access_list();
     let mut after = before.clone();
-    let eviction = Arc::new(AccessChange::Removal(eviction));
-    after
-        .merge(overlay.overlay(), [eviction.clone()])
-        .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    if let Some(grant) = known.and_then(|(_, announced)| after.grant(announced).ok()) {
-        let (theirs, ours) = (grant.admins().count(), own.admins().count());
-        let message = format!(
-            "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",
-            overlay.name
-        );
-        return Err(Failure::new(Kind::NotAdmin, message)
-            .because("an admin can evict only members of a lower rank")
-            .hint(format!(
-                "with the root code of the overlay, on any machine: chinwag evict {name} --root"
-            )));
-    }
+    let eviction = sign_eviction(engine, overlay, members, (id, name), root, &mut after)?;
 
-    let mut access_changes = Vec::new();
+    let mut changes = Vec::new();
     // An eviction by the root may void this node's own grant, if the evicted admin had signed it.
     let own = match (root, after.grant(&own)) {
         (Some(_), Ok(grant)) if grant.role() == Role::Admin => grant.clone(),
         (Some(RootCode(root)), _) => {
             let own = Grant::by_root(root, me.id(), Role::Admin);
-            access_changes.push(AccessChange::Grant(own.clone()));
+            changes.push(AccessChange::Grant(own.clone()));
             own
         }
         (None, _) => own,
@@ -154,7 +128,7 @@ fn sign_changes(
         if before.admits(announced) && !after.admits(announced) && is_renewed(&announced.node()) {
             let terms = before.grants(announced).map(|old| (old.role().min(Role::Member), old.until()));
             for (role, until) in terms.collect::<BTreeSet<_>>() {
-                access_changes.push(grant(announced.node(), role, until)?);
+                changes.push(grant(announced.node(), role, until)?);
             }
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
@@ -165,10 +139,10 @@ fn sign_changes(
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
             Some(announced) if after.admits(announced) => {}
             Some(announced) => {
-                access_changes.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
+                changes.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
             }
             // It was evicted before this node joined, so its role is unknown.
-            None => access_changes.push(grant(*node, Role::Reader, None)?),
+            None => changes.push(grant(*node, Role::Reader, None)?),
         }
     }
     let must_evict_again = |evicted: &&Removal| {
@@ -179,9 +153,51 @@ fn sign_changes(
         let (id, name) = (evicted.node(), evicted.name().clone());
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });
         let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
-        access_changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
+        changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
     }
-    let mut access_changes: Vec<Arc<AccessChange>> = access_changes.into_iter().map(Arc::new).collect();
-    access_changes.push(eviction);
-    Ok((access_changes, renewed))
+    let mut changes: Vec<Arc<AccessChange>> = changes.into_iter().map(Arc::new).collect();
+    changes.push(eviction);
+    Ok((changes, renewed))
+}
+
+/// Signs the eviction of `id` and applies it to `access_list`. Fails if this node doesn't outrank `id`.
+fn sign_eviction(
+    engine: &Engine,
+    overlay: &Credentials,
+    members: &[(Name, Grant)],
+    (id, name): (NodeId, &str),
+    root: Option<&RootCode>,
+    access_list: &mut AccessList,
+) -> Result<Arc<AccessChange>, Failure> {
+    let (now, me) = (clock::wall(), engine.keypair());
+    let own = engine.authorizer().grant();
+    let known = members.iter().find(|(_, grant)| grant.node() == id);
+    let label = known.map_or_else(
+        || id.to_string().parse().expect("a name, because an id has 52 letters and digits"),
+        |(name, _)| name.clone(),
+    );
+    let eviction = match root {
+        Some(RootCode(root)) => Removal::by_root(root, id, label, now),
+        None => Removal::by_admin(me, own.clone(), id, label, now).map_err(|why| {
+            let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
+            not_admin(engine, overlay, why).hint(with_code)
+        })?,
+    };
+    let eviction = Arc::new(AccessChange::Removal(eviction));
+    access_list
+        .merge(overlay.overlay(), [eviction.clone()])
+        .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
+    if let Some(grant) = known.and_then(|(_, announced)| access_list.grant(announced).ok()) {
+        let (theirs, ours) = (grant.admins().count(), own.admins().count());
+        let message = format!(
+            "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",
+            overlay.name
+        );
+        return Err(Failure::new(Kind::NotAdmin, message)
+            .because("an admin can evict only members of a lower rank")
+            .hint(format!(
+                "with the root code of the overlay, on any machine: chinwag evict {name} --root"
+            )));
+    }
+    Ok(eviction)
 }

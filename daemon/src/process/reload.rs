@@ -23,7 +23,7 @@ impl<'a> Reloader<'a> {
     pub(super) async fn reload(&mut self, daemon: &Handle) {
         let result = self.apply(daemon).await;
         daemon.settings_read(result.as_ref().err());
-        let events = daemon.log();
+        let events = daemon.event_sink();
         match result {
             Ok(pending) => {
                 events.emit(

@@ -61,7 +61,9 @@ pub(super) async fn serve(
     };
     if let Err(failure) = &stopped {
         // The error also goes to standard error, which `chinwag logs` can't read.
-        daemon.log().emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
+        daemon
+            .event_sink()
+            .emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
     }
     let mode = stopped.as_ref().copied().unwrap_or_default();
     notify(match mode {
@@ -92,7 +94,7 @@ async fn log_started(daemon: &Handle) {
         Some(credentials) => (credentials.name.to_string(), "chinwag status"),
         None => ("none".to_owned(), "chinwag init NAME, or chinwag join TOKEN"),
     };
-    daemon.log().emit(
+    daemon.event_sink().emit(
         LogEvent::new(Level::Info, "daemon.started")
             .with("name", daemon.name().as_str())
             .with("overlay", overlay)
