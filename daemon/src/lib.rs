@@ -35,16 +35,23 @@ mod process;
 mod store;
 mod tasks;
 
+// For programs that embed a daemon.
 pub use chinwag_api::{Failure, Kind as FailureKind};
 pub use chinwag_crdt::{Op, Read};
-pub use chinwag_dht::BlobHash;
 pub use chinwag_gossip::{Wait, Written};
-pub use config::{Config, DaemonArgs};
+pub use config::Config;
 pub use engine::StopMode;
 pub use events::bus::{EncodedEvent, Missed, Subscription};
-pub use events::log;
 pub use handle::{Daemon, Handle};
-pub use net::transport;
+pub use process::init_overlay;
+
+// For `chinwagd`, and for the commands of `chinwag` that start a daemon or read its data directory.
+pub use config::DaemonArgs;
+pub use events::log;
 pub use ops::snapshots;
-pub use process::{command, failure_in_log, init_overlay, log_file, main, resolve_name, run};
+pub use process::{command, failure_in_log, log_file, main, resolve_name, run};
 pub use store::data_dir;
+
+// For the benchmark that plays a hostile member. Not a stable interface.
+#[doc(hidden)]
+pub use net::transport;

@@ -79,7 +79,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the file exists but is unreadable or damaged.
-    pub fn credentials(&self) -> Result<Option<Credentials>, Failure> {
+    pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Failure> {
         let path = self.path().join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
         if let Some(found) = format_of(&text).filter(|found| *found != CREDENTIALS_FORMAT) {
@@ -97,7 +97,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the file can't be written.
-    pub fn save_credentials(&self, credentials: &Credentials) -> Result<(), Failure> {
+    pub(crate) fn save_credentials(&self, credentials: &Credentials) -> Result<(), Failure> {
         self.write("overlay.toml", credentials.to_text().as_bytes())
     }
 
@@ -109,7 +109,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If this node already belongs to an overlay, or a file can't be written.
-    pub fn init_overlay(
+    pub(crate) fn init_overlay(
         &self,
         name: OverlayName,
         keeps_root: bool,

@@ -24,7 +24,7 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
 }
 
 /// The default node name: the first label of the host name.
-pub fn default_name() -> Name {
+pub(crate) fn default_name() -> Name {
     let host = chinwag_os::host_name();
     let word: String = host
         .split('.')

@@ -39,7 +39,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's directory.
-    pub fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
+    pub(crate) fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         if self.identity()?.is_none() && self.credentials()?.is_some() {
             return Err(Failure::new(
                 Kind::Storage,
@@ -93,7 +93,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the file exists but is unusable.
-    pub fn root(&self) -> Result<Option<Keypair>, Failure> {
+    pub(crate) fn root(&self) -> Result<Option<Keypair>, Failure> {
         self.read_key("root.key")
     }
 

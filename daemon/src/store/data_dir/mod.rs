@@ -33,7 +33,8 @@ mod defaults;
 mod keys;
 
 pub use credentials::{Credentials, overlay_of};
-pub use defaults::{default_dir, default_name};
+pub use defaults::default_dir;
+pub(crate) use defaults::default_name;
 pub use keys::{remove_root, root_of};
 
 use chinwag_api::{Failure, Kind};
@@ -52,7 +53,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// A data directory, locked by this process.
 #[derive(Debug)]
-pub struct DataDir {
+pub(crate) struct DataDir {
     dir: PathBuf,
     /// The system releases the lock when the process ends, even after a crash.
     lock: Mutex<Option<File>>,
@@ -98,7 +99,7 @@ impl DataDir {
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
     /// or its path is not UTF-8.
-    pub fn open(dir: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         let failed = |what: &str, error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
@@ -146,12 +147,12 @@ impl DataDir {
     }
 
     /// The directory's path.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.dir
     }
 
     /// The path of the replicated state.
-    pub fn store_path(&self) -> PathBuf {
+    pub(crate) fn store_path(&self) -> PathBuf {
         self.dir.join("store.redb")
     }
 
@@ -163,7 +164,7 @@ impl DataDir {
     }
 
     /// The path of the DHT's records.
-    pub fn records_path(&self) -> PathBuf {
+    pub(crate) fn records_path(&self) -> PathBuf {
         self.dir.join("records.redb")
     }
 
