@@ -10,7 +10,7 @@
 //! grant counts if no admin behind it is evicted like this, and its subject isn't either.
 //!
 //! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't
-//! evict the admins above it or beside it. `verify/model/src/list.rs` checks this rule for every small set of changes.
+//! evict the admins above it or beside it. `verify/model/src/access_list.rs` checks this rule for every small set of changes.
 //!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
