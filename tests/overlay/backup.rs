@@ -1,6 +1,6 @@
 //! The way back from a backup: `export` and `import`, snapshots and `restore`.
 
-use crate::faults::luck::Luck;
+use crate::faults::rng::Luck;
 use crate::support::{Daemon, Ground, add, del, eventually, incr, register, rm, set, so};
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};

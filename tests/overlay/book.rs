@@ -3,13 +3,13 @@
 //! `CHINWAG_BLESS=1 cargo test --test overlay book` writes what was said into the pages instead, and regenerates the
 //! reference of the commands. Read the difference before you commit it.
 
+mod matching;
 mod page;
-mod shape;
-mod stage;
+mod runner;
 
 use page::{Fate, Page};
 use regex_lite::Regex;
-use stage::Stage;
+use runner::Stage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

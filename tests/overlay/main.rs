@@ -19,14 +19,12 @@
 
 mod addresses;
 mod admission;
-mod alone;
 mod as_root;
 mod backup;
 mod book;
 mod browser;
 mod clocks;
 mod configuration;
-mod counts;
 mod dht;
 mod doctor;
 mod eviction;
@@ -34,24 +32,26 @@ mod examples;
 mod failures;
 mod faults;
 mod full_disk;
-mod hostile;
 #[cfg(target_os = "linux")]
 mod internet;
 mod interop;
-mod isolated;
 mod lan;
-mod leaving;
-mod live;
+mod live_view;
 mod load;
 mod logs;
-mod operating;
+mod offline;
+mod offline_members;
+mod operations;
+#[cfg(target_os = "linux")]
+mod process_env;
 mod removal;
+mod replication;
 mod requests;
 mod service;
+mod shutdown;
+mod standalone;
 mod state;
 mod store;
 mod support;
-#[cfg(target_os = "linux")]
-mod surroundings;
-mod together;
 mod transcripts;
+mod unauthenticated;

@@ -1,8 +1,8 @@
 //! Five machines on a network with delays, packet loss, and cuts in one or both directions.
 
 use super::net::{ALL, MACHINES, NAMES, Net};
-use super::phase::{Load, agree_on, declared_dead};
-use super::witness::Witness;
+use super::recorder::Witness;
+use super::workload::{Load, agree_on, declared_dead};
 use crate::support::history::{Answer, History};
 use crate::support::settings::is_long;
 use crate::support::{Daemon, Ground, PATIENCE, eventually, eventually_within, register, set, so};

@@ -1,6 +1,6 @@
 //! Disks that lose, refuse or damage data, while the overlay continues.
 
-use super::luck::Luck;
+use super::rng::Luck;
 use crate::full_disk::Disk;
 use crate::support::settings::is_long;
 use crate::support::{Daemon, Ground, add, agree, eventually, incr, register, set};

@@ -4,9 +4,9 @@
 //! and restarted, independently of the others, so often two or all three are down at once. Every second start is itself
 //! killed at a random moment, and repeated.
 
-use super::luck::Luck;
-use super::phase::{Life, Load, history_of};
-use super::witness::Witness;
+use super::recorder::Witness;
+use super::rng::Luck;
+use super::workload::{Life, Load, history_of};
 use crate::support::history::Answer;
 use crate::support::settings::is_long;
 use crate::support::writer::{Writer, state, state_under};

@@ -1,8 +1,8 @@
 //! One daemon is killed repeatedly while clients write: a thousand times with `CHINWAG_LONG=1`. Its store is checked
 //! after each kill.
 
-use super::luck::Luck;
-use super::phase::{Life, Load, history_of};
+use super::rng::Luck;
+use super::workload::{Life, Load, history_of};
 use crate::support::Ground;
 use crate::support::history::Answer;
 use crate::support::settings::is_long;

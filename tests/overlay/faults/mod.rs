@@ -18,19 +18,19 @@
 #[cfg(target_os = "linux")]
 mod cuts;
 mod disks;
+mod garbage_connections;
 mod kills;
 pub(crate) mod log;
-pub(crate) mod luck;
 mod many_kills;
 #[cfg(target_os = "linux")]
 pub(crate) mod net;
 #[cfg(target_os = "linux")]
 mod partition_log;
 mod pauses;
-mod phase;
+pub(crate) mod recorder;
+pub(crate) mod rng;
 #[cfg(target_os = "linux")]
 pub(crate) mod router;
 #[cfg(target_os = "linux")]
 mod soak;
-mod strangers;
-pub(crate) mod witness;
+mod workload;

@@ -4,8 +4,8 @@
 //! Each device is created outside and then moved into its namespace. The test keeps its file descriptor, so the router
 //! needs no privileges in the namespace, and is an ordinary thread of the test.
 
+use super::recorder::Witness;
 use super::router::{Link, MTU, Router, Seen};
-use super::witness::Witness;
 use crate::support::namespace::Namespace;
 use crate::support::settings::{is_strict, skip};
 use crate::support::{Daemon, Ground, agree};

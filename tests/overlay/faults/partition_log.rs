@@ -1,7 +1,7 @@
 //! The default log of each of three machines, as text, after one was cut off. The README shows bob's.
 
 use super::net::Net;
-use super::witness::Witness;
+use super::recorder::Witness;
 use crate::support::{Daemon, Ground, PATIENCE, agree, eventually_within, set};
 use regex_lite::Regex;
 use std::time::Instant;

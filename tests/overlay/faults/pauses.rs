@@ -1,8 +1,8 @@
 //! SIGSTOP and SIGCONT while clients write, as on a suspended laptop or a machine that swaps.
 
-use super::luck::Luck;
-use super::phase::{Load, agree_on, declared_dead};
-use super::witness::Witness;
+use super::recorder::Witness;
+use super::rng::Luck;
+use super::workload::{Load, agree_on, declared_dead};
 use crate::support::history::Answer;
 use crate::support::settings::is_long;
 use crate::support::{Ground, PATIENCE};

@@ -1,6 +1,6 @@
 //! A client that writes and records the answers, and functions to read a daemon's state for comparison.
 
-use crate::faults::witness::Witness;
+use crate::faults::recorder::Witness;
 use crate::support::history::{Answer, History, Touch};
 use crate::support::{Daemon, PATIENCE, add, del, incr, rm, set};
 use chinwag_api::{Client, Content, Failure, KeysQuery, Kind, WriteOp, WriteRequest};

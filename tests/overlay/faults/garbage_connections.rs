@@ -1,10 +1,10 @@
 //! Unauthenticated connections to the open ports while members write.
 
-use super::phase::{Load, agree_on};
-use super::witness::Witness;
-use crate::hostile::{noise, port, resident_kib};
+use super::recorder::Witness;
+use super::workload::{Load, agree_on};
 use crate::support::history::Answer;
 use crate::support::{Ground, PATIENCE, eventually, so};
+use crate::unauthenticated::{noise, port, resident_kib};
 use chinwag_base::address::Transport;
 use chinwag_sim::observation::Host;
 use std::io::Write as _;

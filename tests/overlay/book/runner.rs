@@ -8,8 +8,8 @@
 //! repeated until it fits, as a person would, since what others did arrives in its own time. Secrets that an earlier
 //! command printed stand in for those that the page shows.
 
+use super::matching::{begins, fits};
 use super::page::{Block, Fate, Step};
-use super::shape::{begins, fits};
 use crate::support::machine::MachineLock;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;

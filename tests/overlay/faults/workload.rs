@@ -1,7 +1,7 @@
 //! Starts writers on all daemons for a while, and checks the result.
 
-use super::luck::Luck;
-use super::witness::Witness;
+use super::recorder::Witness;
+use super::rng::Luck;
 use crate::support::history::History;
 use crate::support::writer::{Writer, state};
 use crate::support::{Daemon, agree, eventually, so};
